@@ -24,8 +24,8 @@ from replicated_exchange.posttrade.store.schema import Dialect, Table
 LOCK_WAIT_S: Final = 10.0
 _ROWS_PER_FETCH: Final = 2_000
 _ROWS_PER_INSERT: Final = 50
-_MANY_ROWS: Final = 500
-"""run_for_rows prepares its statements each time. For fewer rows the long one does not pay."""
+_INSERT: Final = "INSERT OR FAIL INTO"
+"""OR FAIL spares the journal of each statement. A failure ends the whole transaction."""
 _INCREMENTAL: Final = 2
 """The value of auto_vacuum with which a file can shrink in steps."""
 _PAGES_PER_STEP: Final = 2_048
@@ -48,7 +48,7 @@ _DAMAGED: Final = (sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB)
 
 
 def _connect(address: str, *, writes: bool) -> tuple[sqlite3.Connection, bool]:
-    """Also return whether the connection has the core's function run_for_rows."""
+    """Also return whether the connection has the core's packed_rows and run_for_rows."""
     connect = partial(
         sqlite3.connect,
         address,
@@ -61,10 +61,15 @@ def _connect(address: str, *, writes: bool) -> tuple[sqlite3.Connection, bool]:
         return connect(), False
     db = native.core.connect_sqlite(getattr(_sqlite3, "__file__", None), connect)
     try:
-        db.execute("SELECT run_for_rows(x'90', '', 0, '')").fetchall()
+        db.execute("SELECT c0 FROM packed_rows(x'90', 1)").fetchall()
     except sqlite3.Error:
         return db, False
     return db, True
+
+
+def _insertion(table: Table, rows: int) -> str:
+    places = f"({', '.join('?' * len(table.columns))})"
+    return f"{_INSERT} {table.name} VALUES {', '.join([places] * rows)}"
 
 
 class Sqlite(Database):
@@ -122,44 +127,47 @@ class Sqlite(Database):
         self.execute("COMMIT")
 
     def insert(self, table: Table, rows: Iterable[Row]) -> None:
-        self._insert(table, rows, "")
+        width = len(table.columns)
+        with self._failures():
+            for piece in in_pieces(rows, width) if self._takes_packed_rows else [rows]:
+                if self._takes_packed_rows and isinstance(piece, PackedRows):
+                    columns = ", ".join(f"c{place}" for place in range(width))
+                    query = f"SELECT {columns} FROM packed_rows(?, {width})"
+                    self._db.execute(f"{_INSERT} {table.name} {query}", (piece.data,))
+                else:
+                    self._insert_values(table, iter(piece))
 
     def merge(self, table: Table, rows: Iterable[Row], changes: str) -> None:
-        key = table.key_in(self.dialect)
-        self._insert(table, rows, f" ON CONFLICT ({key}) DO UPDATE SET {changes}")
+        """With several rows, such a statement first copies each page into a temporary file."""
+        end = f" ON CONFLICT ({table.key_in(self.dialect)}) DO UPDATE SET {changes}"
+        if self._takes_packed_rows:
+            self._run(rows, len(table.columns), _insertion(table, 1) + end)
+        else:
+            with self._failures():
+                self._insert_values(table, iter(rows), end)
 
     def delete(self, table: Table, keys: Sequence[Row]) -> None:
         if keys:
             found_by = " AND ".join(f"{name} = ?" for name in table.key[: len(keys[0])])
             self._run(keys, len(keys[0]), f"DELETE FROM {table.name} WHERE {found_by}")
 
-    def _insert(self, table: Table, rows: Iterable[Row], end: str) -> None:
-        """A statement with many rows takes less time than one for each row."""
-        places = f"({', '.join('?' * len(table.columns))})"
-        # OR FAIL spares the journal of each statement. A failure ends the whole transaction.
-        start = f"INSERT OR FAIL INTO {table.name} VALUES "
-        of_many = f"{start}{', '.join([places] * _ROWS_PER_INSERT)}{end}"
-        self._run(rows, len(table.columns), f"{start}{places}{end}", of_many)
-
-    def _run(self, rows: Iterable[Row], width: int, of_one: str, of_many: str = "") -> None:
-        """Run a statement for each row, or another one for _ROWS_PER_INSERT rows at a time. Each
-        call of SQLite releases the GIL, which a busy thread may then keep for milliseconds."""
+    def _run(self, rows: Iterable[Row], width: int, statement: str) -> None:
+        """Run a statement for each row."""
         with self._failures():
             for piece in in_pieces(rows, width) if self._takes_packed_rows else [rows]:
                 if self._takes_packed_rows and isinstance(piece, PackedRows):
-                    count = len(piece) if of_many else 0
-                    in_many = count - count % _ROWS_PER_INSERT if count >= _MANY_ROWS else 0
-                    values = piece.data, of_many, in_many, of_one
-                    self._db.execute("SELECT run_for_rows(?, ?, ?, ?)", values).fetchall()
-                elif of_many:
-                    self._insert_values(iter(piece), of_one, of_many)
+                    values = piece.data, statement
+                    self._db.execute("SELECT run_for_rows(?, ?)", values).fetchall()
                 else:
-                    self._db.executemany(of_one, piece)
+                    self._db.executemany(statement, piece)
 
-    def _insert_values(self, rows: Iterator[Row], of_one: str, of_many: str) -> None:
+    def _insert_values(self, table: Table, rows: Iterator[Row], end: str = "") -> None:
+        """Each call of SQLite releases the GIL, which a busy thread may then keep for
+        milliseconds, so a statement has many rows."""
+        of_many = _insertion(table, _ROWS_PER_INSERT) + end
         while len(some := list(islice(rows, _ROWS_PER_INSERT))) == _ROWS_PER_INSERT:
             self._db.execute(of_many, reduce(iadd, some, []))
-        self._db.executemany(of_one, some)
+        self._db.executemany(_insertion(table, 1) + end, some)
 
     def add_day(self, day: int, latest: int = 0) -> None:
         """One table holds all days."""
