@@ -15,6 +15,8 @@ from typing import Any, Final, NamedTuple, TypeAlias
 
 CASH: Final = ""
 """The asset of money, in 1/10,000. Every other asset is the symbol of an instrument."""
+UNPOSTED_TRADES_MAX: Final = 100_000
+"""It bounds the memory of the trades that the balances lack."""
 
 
 class Kind(IntEnum):
@@ -116,10 +118,6 @@ class Transfer(NamedTuple):
 TransferRow: TypeAlias = tuple[
     int, int, int, int, str, str, int, str, int, int, str, int, int, int, int
 ]
-
-
-TradeSide: TypeAlias = tuple[int, str, str, int, int, int]
-"""The fields of state.Side."""
 
 
 class Balance(NamedTuple):
@@ -305,35 +303,42 @@ class Ledger:
         ]  # fmt: skip
         self.count += len(moved)
 
-    def novate(self, day: int, buy: TradeSide, sale: TradeSide) -> None:
-        """The transfers of a trade and of its fees, as `move` would make them. The books of the
-        central counterparty stay at 0. The balances follow before any book is next used."""
-        _, buyer, symbol, quantity, price, _ = buy
-        seller, value, due, ccp, code = sale[1], quantity * price, _DUE, _CCP, _FOR_TRADE
-        seq, link, match, at = self.event_seq, self._link, self._reference, self.time_ns
-        number, transfers = self.count, self._transfers
-        self._unposted[symbol, day] += buyer, seller, quantity, value
-        transfers += (
-            (seq, number, link, code, seller, symbol, due, symbol, day, ccp, "", 0,
-             quantity, match, at),
-            (seq, number + 1, link, code, buyer, symbol, ccp, "", 0, due, symbol, day,
-             quantity, match, at),
-            (seq, number + 2, link, code, buyer, CASH, due, symbol, day, ccp, "", 0,
-             value, match, at),
-            (seq, number + 3, link, code, seller, CASH, ccp, "", 0, due, symbol, day,
-             value, match, at),
-        )  # fmt: skip
-        number += 4
-        for account, fee in ((buyer, buy[5]), (seller, sale[5])):
-            if fee:
-                self._unposted_fees += account, fee
-                debit, credit = (_HELD, _FEES) if fee > 0 else (_FEES, _HELD)
-                transfers.append(
-                    (seq, number, link, _FOR_FEE, account, CASH, debit, "", 0, credit, "", 0,
-                     abs(fee), match, at)
-                )  # fmt: skip
-                number += 1
-        self.count = number
+    def novate(
+        self,
+        seq: int,
+        at: int,
+        day: int,
+        match: int,
+        symbol: str,
+        quantity: int,
+        price: int,
+        buyer: str,
+        seller: str,
+    ) -> None:
+        """`begin` the event `seq` of the time `at` with the transfers of a trade, as `move` would
+        make them. The books of the central counterparty stay at 0. The balances follow before any
+        book is next used."""
+        value, due, ccp, code = quantity * price, _DUE, _CCP, _FOR_TRADE
+        self.event_seq, self.time_ns = seq, at
+        self.count, self._link, self._reference = 4, 0, match
+        self._unposted[symbol, day].extend((buyer, seller, quantity, value))
+        self._transfers += (
+            (seq, 0, 0, code, seller, symbol, due, symbol, day, ccp, "", 0, quantity, match, at),
+            (seq, 1, 0, code, buyer, symbol, ccp, "", 0, due, symbol, day, quantity, match, at),
+            (seq, 2, 0, code, buyer, CASH, due, symbol, day, ccp, "", 0, value, match, at),
+            (seq, 3, 0, code, seller, CASH, ccp, "", 0, due, symbol, day, value, match, at),
+        )
+
+    def charge(self, account: str, fee: int) -> None:
+        """Add a fee to the trade that `novate` has just booked."""
+        if fee:
+            self._unposted_fees += account, fee
+            debit, credit = (_HELD, _FEES) if fee > 0 else (_FEES, _HELD)
+            self._transfers.append(
+                (self.event_seq, self.count, 0, _FOR_FEE, account, CASH, debit, "", 0,
+                 credit, "", 0, abs(fee), self._reference, self.time_ns)
+            )  # fmt: skip
+            self.count += 1
 
     def _post_trades(self) -> None:
         """Add the waiting trades to the balances. One book at a time stays in the processor's
@@ -420,6 +425,8 @@ class Ledger:
         return len(self._transfers)
 
     def take_transfers(self) -> list[TransferRow]:
+        if sum(map(len, self._unposted.values())) > 4 * UNPOSTED_TRADES_MAX:
+            self._post_trades()
         transfers, self._transfers = self._transfers, []
         return transfers
 

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from collections import Counter
+from collections.abc import Iterable, Iterator, Sequence
 from sys import intern
-from typing import Final
+from typing import Any, Final, TypeVar
 
 from replicated_exchange.matching.types import BUY
 from replicated_exchange.oms.accounts.corporate_action_entitlements import ActionTerms
@@ -15,6 +16,7 @@ from replicated_exchange.posttrade.clearing.ledger import CASH, Code, Kind
 from replicated_exchange.posttrade.clearing.state import CORRECTIONS, Batch, Day, Side, State
 
 _EXECUTED: Final = int(EventKind.ORDER_EXECUTED)
+_BUY: Final = int(BUY)
 _ACCOUNT, _SYMBOL, _SIDE, _QUANTITY, _PRICE, _MATCH_NUMBER, _FEE = map(
     OrderExecuted._fields.index,
     ("account", "symbol", "side", "last_qty", "last_price", "match_number", "fee"),
@@ -22,6 +24,58 @@ _ACCOUNT, _SYMBOL, _SIDE, _QUANTITY, _PRICE, _MATCH_NUMBER, _FEE = map(
 _FEE_OF_BUST: Final = ExecutionBusted._fields.index("fee")
 _new: Final = tuple.__new__
 """Makes a named tuple in a third of the time that its class takes."""
+_Entry = TypeVar("_Entry", bound=tuple[Any, int, Sequence[tuple[int, Event]], Any, Any])
+
+
+def take_plain_trades(state: State, entries: Iterable[_Entry]) -> Iterator[_Entry]:
+    """Book the trades with which each ReadBatch starts, as ClearingHouse.take would, in less time.
+    Yield the batches that have further events. The house ignores those that are booked."""
+    symbols: list[str] = []
+    for entry in entries:
+        if entry[2] and not _take_pairs(state, entry[2], entry[1], symbols):
+            _count_trades(state, symbols)
+            yield entry
+    _count_trades(state, symbols)
+
+
+def _take_pairs(
+    state: State, events: Sequence[tuple[int, Event]], time_ns: int, symbols: list[str]
+) -> bool:
+    """Return whether no event is left. `symbols` gets the instrument of each trade."""
+    ledger, day, sides = state.ledger, state.day, iter(events)
+    if state.first_side or not state.is_started or events[0][0] <= ledger.event_seq:
+        return False
+    for _, first in sides:
+        event_seq, second = next(sides, (0, (0,)))
+        if first[0] != _EXECUTED or second[0] != _EXECUTED:
+            return False
+        buy, sale = (first, second) if first[_SIDE] == _BUY else (second, first)
+        match, quantity = buy[_MATCH_NUMBER], buy[_QUANTITY]
+        if not (0 < match == sale[_MATCH_NUMBER] and 0 < quantity == sale[_QUANTITY]):
+            return False
+        if buy[_SIDE] != _BUY or sale[_SIDE] == _BUY:
+            return False
+        symbols.append(symbol := intern(buy[_SYMBOL]))
+        buyer, seller = intern(buy[_ACCOUNT]), intern(sale[_ACCOUNT])
+        ledger.novate(event_seq, time_ns, day, match, symbol, quantity, buy[_PRICE], buyer, seller)
+        if len(buy) > _FEE:
+            ledger.charge(buyer, buy[_FEE])
+        if len(sale) > _FEE:
+            ledger.charge(seller, sale[_FEE])
+        state.last_match = match
+    return True
+
+
+def _count_trades(state: State, symbols: list[str]) -> None:
+    """Add trades to the batches of the day, and empty the list."""
+    for symbol, count in Counter(symbols).items() if symbols else ():
+        _add_to_batch(state, symbol, count)
+    symbols.clear()
+
+
+def _add_to_batch(state: State, symbol: str, count: int) -> None:
+    batch = state.batches.get(state.day, symbol)
+    state.batches.put(_new(Batch, (state.day, symbol, 0, batch.trades + count if batch else count)))
 
 
 def take_side(state: State, event: Event) -> None:
@@ -47,16 +101,22 @@ def take_side(state: State, event: Event) -> None:
         )
     state.first_side = None
     state.ledger.link(match_number)
-    (_novate if is_trade else mirror)(state, (first, side))
+    if is_trade:
+        novate(state, (first, side), match_number)
+        state.last_match = match_number
+    else:
+        mirror(state, (first, side))
 
 
-def _novate(state: State, sides: tuple[Side, Side]) -> None:
+def novate(state: State, sides: tuple[Side, Side], reference: int) -> None:
+    """Book a trade and its fees as the first transfers of this event."""
     buy, sale = sides if sides[0].quantity > 0 else sides[::-1]
-    day, symbol = state.day, buy.symbol
-    state.ledger.novate(day, buy, sale)
-    batch = state.batches.get(day, symbol)
-    state.batches.put(_new(Batch, (day, symbol, 0, batch.trades + 1 if batch else 1)))
-    state.last_match = sides[0].match_number
+    ledger, (_, buyer, symbol, quantity, price, fee) = state.ledger, buy
+    when = ledger.event_seq, ledger.time_ns, state.day
+    ledger.novate(*when, reference, symbol, quantity, price, buyer, sale.account)
+    ledger.charge(buyer, fee)
+    ledger.charge(sale.account, sale.fee)
+    _add_to_batch(state, symbol, 1)
 
 
 def mirror(state: State, sides: tuple[Side, Side], more_trades: int = -1) -> None:

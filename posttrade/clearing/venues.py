@@ -21,8 +21,8 @@ from replicated_exchange.oms.events import (
 )
 from replicated_exchange.posttrade.clearing.bookings import take_booking
 from replicated_exchange.posttrade.clearing.ledger import CASH, Code, Kind
-from replicated_exchange.posttrade.clearing.state import Batch, ClearingMember, Side, State
-from replicated_exchange.posttrade.clearing.trades import mirror
+from replicated_exchange.posttrade.clearing.state import ClearingMember, Side, State
+from replicated_exchange.posttrade.clearing.trades import mirror, novate
 
 _PREFIX: Final = "venue="
 """The name of a member's account cannot have an equals sign."""
@@ -49,10 +49,7 @@ def take_fill(state: State, fill: OrderExecutedAway) -> None:
     if fill.is_correction:
         mirror(state, _sides(state, fill, -1), more_trades=1)
         return
-    (own, other), day = _sides(state, fill, 1), state.day
-    state.ledger.novate(day, *((own, other) if own.quantity > 0 else (other, own)))
-    batch = state.batches.get(day, own.symbol)
-    state.batches.put(Batch(day, own.symbol, 0, batch.trades + 1 if batch else 1))
+    novate(state, _sides(state, fill, 1), 0)
     state.last_match = max(state.last_match, fill.fill_number)
 
 

@@ -20,6 +20,7 @@ from replicated_exchange.oms.state.snapshots.snapshot import without_collector
 from replicated_exchange.posttrade.clearing.fails import OpenFail, absent_shares, open_fails
 from replicated_exchange.posttrade.clearing.house import KINDS, ClearingHouse
 from replicated_exchange.posttrade.clearing.state import ClearingMember, Given
+from replicated_exchange.posttrade.clearing.trades import take_plain_trades
 from replicated_exchange.posttrade.consumer import SkippingConsumer, Unavailable
 from replicated_exchange.posttrade.dates import DATE_STARTED, ZoneChanges, changes_in, with_changes
 from replicated_exchange.posttrade.ledger import gaps, reading, saving
@@ -39,6 +40,9 @@ TRANSFERS_PER_COMMIT: Final = 1 << 16
 UNSAVED_TRANSFERS_MAX: Final = 8_000_000
 """While the writer is behind it saves transfers at once, and balances only after so many, because
 each trade changes rows all over that table. Readers add the later transfers themselves."""
+BUSY_TRANSFERS: Final = 400
+BUSY_UNSAVED_MAX: Final = 1 << 15
+"""The same for a writer that keeps up, while each write has BUSY_TRANSFERS or more."""
 EVENTS_PER_CHECKPOINT: Final = 10_000_000
 """Besides the checkpoint of each close, for an exchange that never closes."""
 _EXECUTED: Final = int(EventKind.ORDER_EXECUTED)
@@ -162,7 +166,7 @@ class LedgerWriter(SkippingConsumer):
             first = self._at(batches, batches[0].position, 0).first_event_seq
             self._note_gap(Given(first - 1, batches[0].time_ns, gaps.LATE_START, "{}", ""))
         with without_collector():
-            for _, time_ns, events, place, _ in batches:
+            for _, time_ns, events, place, _ in take_plain_trades(house.state, batches):
                 for event_seq, event in events:
                     take(event_seq, event, time_ns)
                     if event[0] == _EXECUTED:
@@ -174,8 +178,10 @@ class LedgerWriter(SkippingConsumer):
                         self._take_note(event_seq, time_ns, ClearingNoted(*event))
                     if house.is_settling:
                         self._settle(self._at(batches, place._replace(number=event_seq), time_ns))
-            last = batches[-1]
-            self._save(self._at(batches, last.position, last.time_ns), with_books=not last.behind)
+            last, new = batches[-1], house.state.ledger.new_transfers
+            is_busy = BUSY_TRANSFERS <= new < BUSY_UNSAVED_MAX - self._unsaved
+            cursor = self._at(batches, last.position, last.time_ns)
+            self._save(cursor, with_books=not (last.behind or is_busy))
 
     def _take_note(self, event_seq: int, time_ns: int, note: ClearingNoted) -> None:
         if gaps.accepts(note.text, self._gap):

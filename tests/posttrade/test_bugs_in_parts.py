@@ -11,7 +11,7 @@ from replicated_exchange.exchange.http_client import get_text, readiness
 from replicated_exchange.harness.local import WITH_SPARES, wait_for
 from replicated_exchange.oms.events import EventKind
 from replicated_exchange.posttrade.archive.archiver import Archiver
-from replicated_exchange.posttrade.clearing.house import ClearingHouse
+from replicated_exchange.posttrade.clearing import trades
 from replicated_exchange.posttrade.history.recorder import Recorder
 from replicated_exchange.posttrade.notifications import letters
 from replicated_exchange.posttrade.store.mapping import Mapper
@@ -31,7 +31,11 @@ def has_it(batches):
 
 PARTS = {
     "store": (Mapper, "changes_of", lambda _, batches: has_it(batches)),
-    "clearing": (ClearingHouse, "take", lambda _, number, event, *rest: is_unlucky(event)),
+    "clearing": (
+        trades,
+        "_take_pairs",
+        lambda _, events, *rest: any(is_unlucky(e) for _, e in events),
+    ),
     "surveillance": (AlertWriter, "_take", lambda _, monitor, batches: has_it(batches)),
     "history": (Recorder, "take", lambda _, batch: has_it([batch])),
 }
@@ -93,9 +97,11 @@ async def test_a_part_names_its_event_and_an_operator_leads_it_past_that(tmp_pat
 async def test_the_ledger_continues_after_two_whole_trades_were_skipped(tmp_path, bug):
     """The last event of each gap is then one of which the ledger knows neither kind nor time."""
     bug.into(
-        ClearingHouse,
-        "take",
-        lambda _, n, event, *rest: event[0] == EventKind.ORDER_EXECUTED and event[9] == 13,
+        trades,
+        "_take_pairs",
+        lambda _, events, *rest: any(
+            e[0] == EventKind.ORDER_EXECUTED and e[9] == 13 for _, e in events
+        ),
     )
     async with embedded_exchange(tmp_path, with_pages=True) as exchange:
         for clients in (1, 2), (3, 4):
