@@ -121,7 +121,7 @@ def copy_data(rows: bytes, /) -> bytes:
     """Such rows in the binary format of PostgreSQL's COPY."""
 
 def connect_sqlite(module_path: str | None, connect: Callable[[], Connection], /) -> Connection:
-    """Call `connect`. Its connection gets the SQL function run_for_rows
+    """Call `connect`. Its connection gets the table packed_rows and the function run_for_rows
     (native/src/records/sql_rows.c), if the core finds the library of the module _sqlite3. The path
     is None if that is built in."""
 

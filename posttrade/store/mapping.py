@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+import weakref
 from bisect import bisect_right
 from collections import defaultdict
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from enum import IntEnum
 from functools import partial
@@ -102,6 +103,8 @@ _REMOVES: Final = frozenset({Liquidity.REMOVED, Liquidity.REMOVED_AT_MIDPOINT})
 _NO_LOGON: Final = ("", "")
 _NOT_KNOWN: Final = ("", "", "", "", "", 0)
 """The columns from `gateway` to `is_whole` of an order whose entry the store has not seen."""
+ANSWERED_BYTES_MAX: Final = 1 << 20
+"""The core keeps answers for later writes until their questions have this size."""
 _PACKED_TABLES: Final = (
     *(tables.ORDER_EVENTS, tables.ORDERS, tables.EXECUTIONS, tables.TRADES),
     *(tables.ORDER_ATTRIBUTES, tables.REQUEST_PARTIES),
@@ -195,7 +198,12 @@ class Mapper:
         self._midnight_ns = 0
         self._changes = Changes()
         self._core: native.core.OrderRows | None = None
-        """Exists during `changes_of`."""
+        self._heads: dict[int, Row] = {}
+        """The columns up to `is_whole` of the orders that Python has taken in this write."""
+        self._answered_bytes = 0
+        if native.IS_COMPILED:  # the collector would not see a cycle through the core
+            answer = partial(Mapper._answer, weakref.proxy(self))
+            self._core = native.core.OrderRows(answer, self._heads)
 
     def follow(self, zone_changes: ZoneChanges | None) -> None:
         calendar = with_changes(self.calendar, zone_changes)
@@ -203,25 +211,26 @@ class Mapper:
             self.calendar, self._midnight_ns = calendar, 0
 
     def changes_of(self, batches: Sequence[ReadBatch]) -> Changes:
-        """Events of other kinds than KINDS are ignored.
+        """Events of other kinds than KINDS are ignored. After an exception, use a new mapper.
 
         Of packed events, the core takes the frequent ones. Once Python has taken an event of an
         order, it also takes the later ones, as if they came in the next write.
         """
         self.follow(changes_in(batches))
         changes = self._changes = Changes()
-        heads: dict[int, Row] = {}  # the columns up to `is_whole`
+        heads = self._heads
         latest: dict[int, Row] = {}  # rows of order_events
         naming: dict[int, Row] = {}  # the rows of `latest` that KEEP_THE_NAME has followed
         reasons: dict[int, int] = {}
         all_terms: dict[int, str] = {}
         add_event = changes.rows[tables.ORDER_EVENTS].append
         day, last_seq, last_ns = self.memory.day, 0, 0
-        self._core = native.core.OrderRows(self._answer, heads) if native.IS_COMPILED else None
         for _, time_ns, events, _, _ in batches:
             left: Iterable[tuple[int, Event]] = events
             if type(events) is NumberedEvents:
-                left = events.left_by(partial(self._take_frequent, time_ns))
+                if (place := self._take_frequent(time_ns, events, 0)) == len(events):
+                    continue
+                left = self._left_from(time_ns, events, place)
             for seq, event in left:
                 kind = event[0]
                 if kind not in KINDS:
@@ -318,8 +327,16 @@ class Mapper:
             self._changes.last_event = events.number(stop - 1), time_ns
         return stop
 
+    def _left_from(
+        self, time_ns: int, events: NumberedEvents, place: int
+    ) -> Iterator[tuple[int, Event]]:
+        while place < len(events):
+            yield events.number(place), unpack(events.packed(place, place + 1))[0]
+            place = self._take_frequent(time_ns, events, place + 1)
+
     def _answer(self, question: bytes) -> bytes:
         """The columns that the core asks for. `name` is an account or a session."""
+        self._answered_bytes += len(question)
         subject, name, data = unpack(question)
         match _Question(subject):
             case _Question.FIRM:
@@ -336,11 +353,14 @@ class Mapper:
     def _forget_answers(self) -> None:
         if self._core is not None:
             self._core.forget()
+        self._answered_bytes = 0
 
     def _finish_frequent(self) -> None:
-        core, self._core = self._core, None
-        if core is not None:
-            *of_tables, earlier = core.finish()
+        self._heads.clear()
+        if self._answered_bytes > ANSWERED_BYTES_MAX:
+            self._forget_answers()
+        if self._core is not None:
+            *of_tables, earlier = self._core.finish()
             found = zip(_PACKED_TABLES, of_tables, strict=True)
             self._changes.packed_rows = {table: PackedRows(data) for table, data in found if data}
             self._changes.packed_earlier_orders = PackedRows(earlier) if earlier else None

@@ -19,7 +19,7 @@ from replicated_exchange.cluster.storage.database import statement_remedy, use_s
 from replicated_exchange.posttrade.consumer import Unavailable
 from replicated_exchange.posttrade.store.database import Database, Location, Parameters, Row
 from replicated_exchange.posttrade.store.packed_rows import PackedRows, in_pieces
-from replicated_exchange.posttrade.store.schema import Dialect, Table
+from replicated_exchange.posttrade.store.schema import ROUTES, TABLES, Dialect, Table
 
 LOCK_WAIT_S: Final = 10.0
 _ROWS_PER_FETCH: Final = 2_000
@@ -44,6 +44,7 @@ _WRITER_SETTINGS: Final = (
 )
 _WITHOUT_STEPS: Final = "wal_autocheckpoint = 512"
 """The journals of the nodes then wait for a whole checkpoint."""
+_LARGE: Final = (*(table.name for table in TABLES if table.is_daily), ROUTES.name)
 _DAMAGED: Final = (sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB)
 
 
@@ -200,13 +201,16 @@ class Sqlite(Database):
 
     def advise_planner(self) -> None:
         """Fixed statistics of a large store, since ANALYZE would read all of it. With them, a query
-        that names no day still uses an index that starts with the day, once for each day."""
+        that names no day still uses an index that starts with the day, once for each day, and
+        likewise for stripes. They claim only two stripes, so that a name wins over an account."""
         self.execute("ANALYZE sqlite_master")  # creates sqlite_stat1
-        indexes = list(self.rows("SELECT tbl_name, name FROM sqlite_master WHERE type = 'index'"))
-        for table, index in indexes:
-            if "_by_day_" in index:
-                rows = f"10000000 100000 {1 if index.endswith('cl_ord_id') else 100}"
-                self.execute("DELETE FROM sqlite_stat1 WHERE idx = ?", (index,))
+        self.execute(f"DELETE FROM sqlite_stat1 WHERE tbl IN {_LARGE}")
+        query = "SELECT tbl_name, name, sql LIKE '%>>%' FROM sqlite_master WHERE type = 'index'"
+        for table, index, has_stripes in list(self.rows(query)):
+            has_days, has_names = "_by_day_" in index, index.endswith("cl_ord_id")
+            if table in _LARGE and (has_days or (has_names and has_stripes)):
+                parts = " 5000000" * has_stripes + " 100000" * has_days
+                rows = f"10000000{parts} {1 if has_names else 100}"
                 self.execute("INSERT INTO sqlite_stat1 VALUES (?, ?, ?)", (table, index, rows))
         self.execute("ANALYZE sqlite_master")  # reads it
 

@@ -35,7 +35,7 @@ def prepare(database: Database, time_zone: str) -> StoreState:
                 database.execute(statement)
         for name, query in views(database.dialect).items():
             database.execute(f"CREATE VIEW {name} AS {query}")
-        database.advise_planner()
+    database.advise_planner()  # also after the ANALYZE of a store that was still small
     if state is None or version < VERSION:
         state = state or StoreState(VERSION, database.location.exchange_id, time_zone)
         save_state(database, state := state._replace(version=VERSION))

@@ -43,8 +43,8 @@ class StoreWriter(SkippingConsumer):
 
     name = "store"
     kinds = KINDS
-    most_events = 20_000
-    busy_pause_s = 0.5
+    most_events = 40_000
+    busy_pause_s = 1.0
     keeps_packed = True
 
     def __init__(

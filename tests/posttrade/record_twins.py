@@ -232,7 +232,10 @@ def compare_wrong_rows(seed: int, steps: int) -> Counter:
     plain = [each for each in VALUES if type(each) in (int, str)]
     with closing(sqlite._connect(":memory:", writes=True)[0]) as db:
         db.execute("CREATE TABLE t (a, b)")
-        statements = "INSERT INTO t VALUES (?, ?), (?, ?)", 2, "INSERT INTO t VALUES (?, ?)"
+        statements = (
+            "SELECT run_for_rows(?, 'INSERT INTO t VALUES (?, ?)')",
+            "INSERT INTO t SELECT c0, c1 FROM packed_rows(?, 2)",
+        )
         for _ in range(steps):
             values = chance.choice((VALUES, plain, plain))
             data = damaged(chance, pack([chance.choices(values, k=2) for _ in range(3)]))
@@ -240,10 +243,11 @@ def compare_wrong_rows(seed: int, steps: int) -> Counter:
             with suppress(ValueError):
                 native.core.copy_data(data)
             with suppress(sqlite3.IntegrityError):
-                db.execute("SELECT run_for_rows(?, ?, ?, ?)", (data, *statements))
+                db.execute(chance.choice(statements), (data,))
             counts["rows", is_valid := native.core.are_rows(data, 2)] += 1
             with suppress(CodecError):  # msgspec makes no text that is not UTF-8
-                if is_valid and len(rows := unpack(data)) > 1:
+                if is_valid:
+                    rows = unpack(data)
                     assert db.execute("SELECT * FROM t").fetchall() == list(rows)
     return counts
 

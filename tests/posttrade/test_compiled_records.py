@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import sqlite3
+import weakref
 from collections import Counter
 from contextlib import closing
 
 import pytest
 import record_twins as twins
-from store_lab import ZONE, select, state_of, write
+from store_lab import ZONE, batches_of, select, state_of, write
+from support.store_check import assert_equal_stores
 
 from replicated_exchange import native
 from replicated_exchange.cluster.codec import pack
@@ -16,9 +18,10 @@ from replicated_exchange.native.events import batches_with, kinds_in, of_kinds
 from replicated_exchange.oms.calendar import Calendar
 from replicated_exchange.posttrade.business_metrics import BusinessCounter
 from replicated_exchange.posttrade.consumer import Unavailable
-from replicated_exchange.posttrade.store import schema, sqlite
+from replicated_exchange.posttrade.store import mapping, schema, sqlite
 from replicated_exchange.posttrade.store.connect import connect
 from replicated_exchange.posttrade.store.mapping import _PACKED_TABLES, Mapper, Memory
+from replicated_exchange.posttrade.store.writer import StoreWriter
 
 pytestmark = pytest.mark.skipif(not native.IS_COMPILED, reason=native.WHY_NOT)
 
@@ -81,7 +84,9 @@ def test_damaged_rows_are_refused():
 def test_only_a_writer_of_the_store_has_the_function(batches, in_sqlite):
     location = write(in_sqlite(), batches[:1])
     with pytest.raises(Unavailable, match="no such function"):
-        select(location, "SELECT run_for_rows(x'90', '', 0, '')")
+        select(location, "SELECT run_for_rows(x'90', '')")
+    with pytest.raises(Unavailable, match="no such table"):
+        select(location, "SELECT c0 FROM packed_rows(x'90', 1)")
 
 
 def test_the_business_has_the_same_counts(batches):
@@ -120,3 +125,41 @@ def test_a_full_disk_and_a_number_beyond_63_bits_keep_their_errors(batches, in_s
         database.begin()
         with pytest.raises(Unavailable, match=r"disk is full.*free disk space"):
             database.insert(schema.MARK_RULES, ((10**6 + n, 0, 0, 0) for n in range(9_000)))
+
+
+def test_the_core_keeps_its_answers_for_later_writes_up_to_a_size(batches, monkeypatch):
+    order = next(e for batch in batches for _, e in batch.events if e[0] == 1 and len(e) == 16)
+    writes = twins.packed(batches_of([[(*order[:3], n, *order[4:])] for n in range(1, 7)]))
+    asked, answer = [], Mapper._answer
+    monkeypatch.setattr(Mapper, "_answer", lambda self, q: asked.append(q) or answer(self, q))
+    for most, questions in (mapping.ANSWERED_BYTES_MAX, 2), (0, 10):
+        monkeypatch.setattr(mapping, "ANSWERED_BYTES_MAX", most)
+        mapper, asked[:] = Mapper(Calendar(ZONE), Memory(), {}), []
+        for batch in writes:
+            mapper.changes_of([batch])
+        assert len(asked) == questions
+    alive, mapper = weakref.ref(mapper), None
+    assert alive() is None
+
+
+@pytest.mark.slow
+def test_one_writer_makes_the_same_rows_in_many_writes(batches, in_sqlite):
+    with closing(StoreWriter(location := in_sqlite(), ZONE)) as writer:
+        writer.open()
+        for first in range(0, len(batches), 5):
+            writer.write(twins.packed(batches[first : first + 5]))
+    assert_equal_stores(write(in_sqlite(), batches), location)
+
+
+def test_an_insert_is_one_statement_and_a_merge_needs_no_statement_journal(batches, in_sqlite):
+    """SQLite keeps such a journal for an upsert of several rows."""
+    rows, statements = [(10**6 + n, 0, 0, 0) for n in range(1_000)], []
+    with closing(connect(write(in_sqlite(), batches[:1]), writes=True)) as database:
+        database.begin()
+        database._db.set_trace_callback(statements.append)
+        database.insert(schema.MARK_RULES, rows)
+        database.merge(schema.MARK_RULES, rows, "min_value = 7")
+        counts = Counter("ON CONFLICT" in each for each in statements if "INSERT" in each[:10])
+        expected = (1, 1_000) if database._takes_packed_rows else (20, 20)
+        assert (counts[False], counts[True]) == expected
+        assert database.count(schema.MARK_RULES, "min_value = 7") == 1_000

@@ -35,7 +35,7 @@ typedef struct {
 /* An order's row so far. `head` is in `heads`, and the other spans are in ORDER_EVENTS. */
 typedef struct {
     Span head, name, state, terms;
-    int64_t reason, last_seq, last_ns;
+    int64_t order_id, reason, last_seq, last_ns;
     bool is_new;
 } OrderRow;
 
@@ -316,8 +316,9 @@ static OrderRow *order_of(OrderRows *self, const OrderEvent *event)
     if (entry == NO_ENTRY) {
         size_t place = self->order_ids.count;
         RESERVE(self->orders, self->orders_room, place + 1);
-        self->orders[place] =
-            (OrderRow){.head = add_head(self, event), .is_new = event->kind == ORDER_ACCEPTED};
+        self->orders[place] = (OrderRow){.order_id = event->order_id,
+                                         .head = add_head(self, event),
+                                         .is_new = event->kind == ORDER_ACCEPTED};
         entry = names_add(&self->order_ids, key, hash);
         *target_of(&self->order_ids, entry) = (uint32_t)place;
     }
@@ -451,6 +452,30 @@ static void add_order(OrderRows *self, const OrderRow *order)
     add_number(row, order->last_ns);
 }
 
+static int by_order_id(const void *one, const void *other)
+{
+    int64_t first = (*(const OrderRow *const *)one)->order_id;
+    int64_t second = (*(const OrderRow *const *)other)->order_id;
+    return (first > second) - (first < second);
+}
+
+/* Earlier orders are sorted, so that the database visits each of their pages once. */
+static void add_orders(OrderRows *self)
+{
+    const OrderRow **earlier = allocated(calloc(self->order_ids.count + 1, sizeof *earlier));
+    size_t count = 0;
+    for (size_t i = 0; i < self->order_ids.count; i++) {
+        if (self->orders[i].is_new)
+            add_order(self, &self->orders[i]);
+        else
+            earlier[count++] = &self->orders[i];
+    }
+    qsort(earlier, count, sizeof *earlier, by_order_id);
+    for (size_t i = 0; i < count; i++)
+        add_order(self, earlier[i]);
+    free(earlier);
+}
+
 static PyObject *finish_table(OrderRows *self, Table table)
 {
     PyObject *rows = finish_output(&self->tables[table]);
@@ -487,8 +512,7 @@ static PyObject *rows_forget(OrderRows *self, PyObject *Py_UNUSED(ignored))
 
 static PyObject *rows_finish(OrderRows *self, PyObject *Py_UNUSED(ignored))
 {
-    for (size_t i = 0; i < self->order_ids.count; i++)
-        add_order(self, &self->orders[i]);
+    add_orders(self);
     names_free(&self->order_ids);
     PyObject *tables = allocated(PyList_New(0));
     for (Table table = 0; table < TABLES; table++)

@@ -1,0 +1,153 @@
+"""Counts of the work that a write costs the store and the ledger in SQLite."""
+
+from __future__ import annotations
+
+import sqlite3
+from contextlib import closing
+from itertools import count
+from random import Random
+from unittest.mock import patch
+
+import pytest
+from clearing_lab import HOUSE, Lab
+from clearing_play import Play
+from store_lab import batches_of, select
+
+from replicated_exchange.oms.events import EventKind, OrderExecuted
+from replicated_exchange.posttrade.clearing import ledger, trades
+from replicated_exchange.posttrade.clearing.house import KINDS, ClearingHouse
+from replicated_exchange.posttrade.ledger import reading, saving
+from replicated_exchange.posttrade.ledger import writer as ledger_writer
+from replicated_exchange.posttrade.store import schema, upkeep
+from replicated_exchange.posttrade.store.connect import connect, read_store
+
+
+def prepared(location):
+    database = connect(location, writes=True)
+    database.begin()
+    upkeep.prepare(database, "UTC")
+    database.commit()
+    return closing(database)
+
+
+def named_rows(table, numbers):
+    """Orders or replaces with random names. A stripe has 512 of them."""
+    chance, blanks = Random(numbers.start), ["" if each == "text" else 0 for each in table.types]
+    for number in numbers:
+        given = {"order_id": number, "event_seq": number << schema.STRIPE_BITS - 9, "kind": 4}
+        given |= dict.fromkeys(("cl_ord_id", "first_cl_ord_id"), chance.randbytes(18).hex())
+        yield tuple(map(given.get, table.columns, blanks))
+
+
+@pytest.mark.parametrize("table", [schema.ORDERS, schema.ORDER_EVENTS], ids=lambda each: each.name)
+def test_random_names_change_as_few_pages_in_ten_times_the_rows(in_sqlite, table):
+    def pages(rows):
+        with prepared(in_sqlite()) as database:
+            for numbers in range(rows), range(rows, rows + 200):
+                database.one("PRAGMA wal_checkpoint(TRUNCATE)")
+                database.begin()
+                database.insert(table, named_rows(table, numbers))
+                database.commit()
+            return database.one("PRAGMA wal_checkpoint")[1]
+
+    assert pages(10_240) <= 1.25 * pages(1_024) < 30
+
+
+def test_a_search_for_a_name_reads_no_other_rows_even_after_an_early_analyze(in_sqlite):
+    tables, location = (schema.ORDERS, schema.ORDER_EVENTS), in_sqlite()
+    with prepared(location) as database:
+        for table in tables:
+            database.insert(table, named_rows(table, range(2)))
+        database.execute("ANALYZE")
+    with prepared(location) as database:
+        for table in tables:
+            database.insert(table, named_rows(table, range(2, 5_000)))
+    (name,) = select(location, "SELECT cl_ord_id FROM orders WHERE order_id = 3000")
+    with closing(sqlite3.connect(location.path)) as db:
+        db.execute("SELECT * FROM store")  # reads the schema
+        for rows in (
+            "orders WHERE first_cl_ord_id = ?",
+            "orders WHERE first_cl_ord_id IN (?, 'x') ORDER BY order_id DESC LIMIT 1",
+            "orders_view WHERE day = 0 AND first_cl_ord_id = ?",
+            "orders WHERE day BETWEEN 0 AND 9 AND first_cl_ord_id = ?",
+            "orders WHERE day = 0 AND account = '' AND first_cl_ord_id = ? ORDER BY order_id",
+            "order_events WHERE kind = 4 AND cl_ord_id = ? ORDER BY event_seq",
+        ):
+            steps = count()
+            db.set_progress_handler(lambda steps=steps: next(steps) < 0, 1)
+            assert db.execute(f"SELECT order_id FROM {rows}", name).fetchall() == [(3000,)]
+            assert next(steps) < 1_000, rows
+
+
+def trading(writes, size, behind=0):
+    """The batches of an opening, and then one with `size` trades for each write."""
+    lab = Lab(dict.fromkeys("AB", (HOUSE, 10_000)), {"ACME": 10})
+    lab.open(2027_01_04)
+    opening = list(lab.log)
+    lab.trade("A", "B", 1, "10.00")
+    sides = [OrderExecuted(*each) for each in lab.log if each[0] == EventKind.ORDER_EXECUTED]
+    numbers = (range(1 + size * n, 1 + size * (n + 1)) for n in range(writes))
+    entries = ([one._replace(match_number=n) for n in some for one in sides] for some in numbers)
+    return [batch._replace(behind=behind) for batch in batches_of([opening, *entries])]
+
+
+@pytest.mark.parametrize(("size", "saves"), [(100, 2), (1, 9)], ids=["busy", "quiet"])
+def test_a_busy_ledger_seldom_saves_balances_and_readers_have_them_all(
+    in_sqlite, monkeypatch, size, saves
+):
+    monkeypatch.setattr(ledger_writer, "BUSY_UNSAVED_MAX", 1_600)
+    opening, *batches = trading(9, size)
+    with closing(ledger_writer.LedgerWriter(location := in_sqlite())) as writer:
+        writer.open()
+        writer.write([opening])
+        with (
+            patch.object(saving, "save_books", wraps=saving.save_books) as save,
+            patch.object(trades, "take_side") as take_side,
+        ):
+            for batch in batches:
+                writer.write([batch])
+    assert (save.call_count, take_side.call_count) == (saves, 0)
+    with read_store(location) as database:
+        due = {row.asset: row.amount for row in reading.balances(database, [ledger.Kind.DUE], "B")}
+    assert due == {"ACME": 9 * size, ledger.CASH: -900_000 * size}
+
+
+def test_a_ledger_that_stays_behind_does_not_collect_trades(in_sqlite, monkeypatch):
+    monkeypatch.setattr(ledger, "UNPOSTED_TRADES_MAX", 25)
+    with closing(ledger_writer.LedgerWriter(in_sqlite())) as writer:
+        writer.open()
+        books = writer._house.state.ledger
+        for batch in trading(10, 10, behind=1):
+            writer.write([batch])
+            assert sum(map(len, books._unposted.values())) <= 4 * 25
+        assert books.position("B", "ACME") == 100
+
+
+def booked(batches, *, in_pairs):
+    house = ClearingHouse()
+    for batch in trades.take_plain_trades(house.state, batches) if in_pairs else batches:
+        for number, event in batch.events:
+            house.take(number, event, batch.time_ns)
+            while house.is_settling:
+                house.step()
+    return house.take_changes(), sorted(house.state.ledger.balances())
+
+
+def test_whole_trades_are_booked_like_their_single_events_and_only_once():
+    play = Play(2)
+    play.day()
+    events = [event for event in play.lab.log if event[0] in KINDS]
+    for size in 2, 3, 5:
+        batches = batches_of([events[n : n + size] for n in range(0, len(events), size)], 10**9)
+        true = booked(batches, in_pairs=False)
+        assert booked([one for one in batches for _ in range(2)], in_pairs=True) == true
+    assert {ledger.Code.TRADE, ledger.Code.FEE} <= {row[3] for row in true[0].transfers}
+
+
+@pytest.mark.parametrize("field", ["match_number", "last_qty", "side"])
+def test_two_sides_that_do_not_fit_are_no_trade(field):
+    opening, batch = trading(1, 1)
+    first, (number, second) = batch.events
+    wrong = second._replace(**{field: first[1].side if field == "side" else 7})
+    with pytest.raises(ValueError, match="has only one side"):
+        booked([opening, batch._replace(events=[first, (number, wrong)])], in_pairs=True)
