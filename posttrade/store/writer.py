@@ -44,7 +44,7 @@ class StoreWriter(SkippingConsumer):
     name = "store"
     kinds = KINDS
     most_events = 40_000
-    busy_pause_s = 1.0
+    busy_pause_s = 0.5  # a report waits only a second for the latest events
     keeps_packed = True
 
     def __init__(
