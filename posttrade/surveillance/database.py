@@ -10,6 +10,8 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Final
 
+import msgspec
+
 from replicated_exchange.cluster.storage.database import NewerFormat, is_damage, statement_remedy
 from replicated_exchange.posttrade.consumer import Unavailable
 from replicated_exchange.posttrade.surveillance.alerts import VERSION, Alert
@@ -66,8 +68,6 @@ FROM (
 )"""
 """Release 0.3 stores a closing only as a note."""
 
-_as_json: Final = json.JSONEncoder(separators=(",", ":"), check_circular=False).encode
-
 REBUILD: Final = (
     "Stop the post-trade process and run `exchange recovery set-aside {folder}`. The next start "
     "raises the alerts again, but only for the events that the nodes or the archive still have"
@@ -103,7 +103,7 @@ def add_alerts(db: sqlite3.Connection, alerts: Iterable[Alert], *, is_early: boo
     for alert in alerts:
         if _has_earlier_version(db, alert):
             continue
-        details = zlib.compress(_as_json(alert.details).encode(), 1)
+        details = zlib.compress(msgspec.json.encode(alert.details), 1)
         row = *alert[:6], json.dumps(alert.accounts), alert.summary, alert.raised_seq
         db.execute(f"INSERT OR IGNORE INTO alerts VALUES ({'?,' * 10}?)", (*row, is_early, details))
 

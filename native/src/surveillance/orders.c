@@ -64,6 +64,8 @@ PyObject *activity_of(Watch *watch, const OrderEvent *event, PyObject *client)
         }
     }
     Py_DECREF(party);
+    if (activity)
+        fetch_activity(activity);
     return activity;
 }
 
@@ -251,6 +253,10 @@ bool take_accepted(Watch *watch, OrderEvent *event)
 /* The party of a cancel or a replace, as in Monitor._count_change. */
 static PyObject *changer_of(Watch *watch, const OrderEvent *event, PyObject *order)
 {
+    if (order) {
+        fetch_slots(order);
+        fetch_activity(AT(order, Placed, activity));
+    }
     return order ? AT(order, Placed, activity) : activity_of(watch, event, NULL);
 }
 

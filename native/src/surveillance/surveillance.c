@@ -129,6 +129,8 @@ static bool read_order_event(Watch *watch, Reader reader, size_t fields, OrderEv
     Py_DECREF(name);
     if (event->instrument == NULL)
         return false;
+    fetch_slots(event->instrument);
+    fetch_slots(AT(event->instrument, Instrument, book));
     event->order_id = new_unsigned(order_id);
     event->account = str_of_name(account);
     return true;

@@ -177,6 +177,38 @@ static inline PyObject *untracked(PyObject *object)
     return object;
 }
 
+/* Fetch the values of all slots of an object together. Other processes have used the processor's
+ * cache since its last event, and each value would be a miss of its own. */
+static inline void fetch_slots(PyObject *object)
+{
+    PyObject **end = (PyObject **)((char *)object + Py_TYPE(object)->tp_basicsize);
+    for (PyObject **slot = (PyObject **)(object + 1); slot < end; slot++)
+        prefetch((void *)((uintptr_t)*slot + sizeof(PyObject)));
+}
+
+/* The end of a list's array. */
+static inline void fetch_end(PyObject *list)
+{
+    if (PyList_GET_SIZE(list))
+        prefetch(&PyList_GET_ITEM(list, PyList_GET_SIZE(list) - 1));
+}
+
+/* The first fields of the tuples in a list. */
+static inline void fetch_items(PyObject *list)
+{
+    for (Py_ssize_t i = 0; i < PyList_GET_SIZE(list); i++)
+        prefetch((char *)PyList_GET_ITEM(list, i) + sizeof(PyVarObject) + 16);
+}
+
+static inline void fetch_activity(PyObject *activity)
+{
+    fetch_slots(activity);
+    fetch_end(AT(activity, Activity, shown));
+    fetch_end(AT(activity, Activity, canceled));
+    fetch_end(AT(activity, Activity, fills));
+    fetch_end(AT(activity, Activity, pulled));
+}
+
 /* The value of a key, borrowed, or NULL. Many tables are nearly always empty. */
 static inline PyObject *find(PyObject *dict, PyObject *key)
 {

@@ -59,6 +59,8 @@ static void find_party(Watch *watch, Execution *side)
     PyObject *incoming = MEMORY(incoming), *activity;
     if (order) {
         activity = AT(order, Placed, activity);
+        fetch_slots(order);
+        fetch_activity(activity);
         side->is_own = FLAG(order, Placed, is_own);
         ADD(order, Placed, executed, side->quantity);
         show_at_most(watch, order, event->leaves_qty);
@@ -254,6 +256,14 @@ static void take_trade(Watch *watch, const Execution *maker, const Execution *ta
     PyObject *key = allocated(PyTuple_Pack(3, AT(instrument, Instrument, symbol),
                                            AT(one, Activity, party), AT(other, Activity, party)));
     PyObject *pair = find(MEMORY(pairs), key);
+    if (pair) {
+        fetch_slots(pair);
+        fetch_slots(AT(pair, Pair, today));
+        fetch_end(AT(pair, Pair, shares));
+        fetch_end(AT(pair, Pair, values));
+        fetch_end(AT(pair, Pair, trades));
+        fetch_items(AT(pair, Pair, unreturned));
+    }
     bool has_clients = one == other && (find(MEMORY(clients), buy->event->order_id) ||
                                         find(MEMORY(clients), sale->event->order_id));
     if (pair == NULL || has_clients || !continues(watch, instrument, pair, one, other)) {
