@@ -39,7 +39,7 @@ _FOR_ALL: Final = ("ping", "exchange", "status")
 """Queries that need no role: the HTTP port shows the same facts. This and the next constant are
 tuples, because a request may be unhashable."""
 _FOR_ROLES: Final = (
-    *("commits", "cpu", "mark", "operators", "recorders", "nodes", "losses", EDGE_QUERY),
+    *("commits", "cpu", "mark", "operators", "recorders", "nodes", "losses", "age", EDGE_QUERY),
 )
 """Queries for nodes and for every role, like those of the service. All others change something or
 reveal operators' actions, and need the operator role."""

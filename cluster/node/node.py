@@ -45,7 +45,7 @@ from replicated_exchange.cluster.snapshots.node_storage import NodeFolders, Node
 from replicated_exchange.cluster.snapshots.replay_process import ReplayProcess
 from replicated_exchange.cluster.status import Condition, Progress, status_of
 from replicated_exchange.cluster.storage.disk import RealDisk
-from replicated_exchange.cluster.storage.event_store import EventStore
+from replicated_exchange.cluster.storage.event_store import EventStore, EventStoreError
 from replicated_exchange.cluster.traces import TRACES_QUERY, NodeTrace
 
 if TYPE_CHECKING:
@@ -307,6 +307,14 @@ class Node:
             raise ValueError("a transfer takes a node number or no value")
         return self.core.transfer(request[1])
 
+    def _age_ns(self, position: int) -> int:
+        """The age of the event that follows a position; 0 if none does. Raises ValueError."""
+        try:
+            record = next(self.events.records_from(self.core.gaps.number_after(position)), None)
+        except EventStoreError as error:
+            raise ValueError(str(error)) from error
+        return max(self.core.clock.cluster_time_ns - record.time_ns, 0) if record else 0
+
     def _read(self, sink: str, request: Any) -> Any:
         if sink != "node":
             if sink not in self._sinks:
@@ -319,6 +327,8 @@ class Node:
         if kind == "mark" and len(values) == 1 and type(values[0]) is str:
             mark = self.core.hashes.get(values[0])
             return None if mark is None else (mark.event_seq, mark.log_index, mark.state_hash)
+        if kind == "age" and [*map(type, values)] == [int]:
+            return self._age_ns(values[0])
         if kind == ARCHIVE_QUERY:
             if self._archive_source is None:
                 raise ValueError(

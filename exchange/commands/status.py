@@ -33,6 +33,12 @@ from replicated_exchange.exchange.nodes import Nodes
 from replicated_exchange.exchange.output import Table, joined, report
 from replicated_exchange.exchange.pair_status import pair_lines, pair_statuses
 from replicated_exchange.exchange.partition_remedies import with_partition
+from replicated_exchange.exchange.records.lags import (
+    add_lags,
+    late_parts,
+    signer_lags,
+    signer_lines,
+)
 from replicated_exchange.exchange.records.posttrade_status import (
     hold_warnings,
     only_copy,
@@ -150,6 +156,9 @@ def _examine(config: Config) -> tuple[dict[str, Any], tuple[Table, *tuple[str, .
         here = config.sites.here
         is_waiting = bool(here) and newest.get("active_site", here) != here
         facts["posttrade"] = system.run(post_trade_status(config, *events, waits=is_waiting))
+        parts = facts["posttrade"]["parts"]
+        if answering:
+            system.run(add_lags(config, newest, parts))
         if is_waiting:
             lines.append(f"post-trade: serves at site {newest['active_site']}, and follows here")
             lines += post_trade_lines(facts["posttrade"])
@@ -157,6 +166,9 @@ def _examine(config: Config) -> tuple[dict[str, Any], tuple[Table, *tuple[str, .
             lines += post_trade_lines(facts["posttrade"])
             oldest = min(node.get("first_event_seq", 0) for node in answering)
             lines += only_copy(facts["posttrade"], oldest)
+        lines += late_parts(parts, max((node["uptime_s"] for node in answering), default=0))
+    facts["signers"] = system.run(signer_lags(config, facts["nodes"]))
+    lines += signer_lines(facts["signers"], answering, config.audit.checkpoint_s)
     here = config.sites.here
     if facts["quorum"] and answering[0].get("active_site", here) == here:
         pairs = system.run(pair_statuses(config, answering[0].get("clients_with_spare", ())))

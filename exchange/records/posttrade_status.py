@@ -10,7 +10,7 @@ from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.config.process_table import POST_TRADE
 from replicated_exchange.exchange.config.sites import waiting_text
 from replicated_exchange.exchange.http_client import readiness
-from replicated_exchange.exchange.output import counted
+from replicated_exchange.exchange.records.lags import lag_text
 from replicated_exchange.exchange.serving_records import STANDBY_PATH, first_answer
 
 _TIMEOUT_S = 1.0
@@ -63,12 +63,13 @@ def post_trade_lines(status: dict[str, Any]) -> list[str]:
 
 
 def _lag(part: dict[str, Any]) -> str:
-    """The position of a part that waits may be of another history or before the jump of a restore,
-    so its distance to the nodes says nothing."""
+    """The position of a part that waits may be of another history, so it is never shown as
+    up to date."""
     if part["problem"] and "event_seq" in part:
-        return f"waits after event {part['event_seq']}" if part["event_seq"] else "waits"
+        place = f" after event {part['event_seq']}" if part["event_seq"] else ""
+        return f"waits{place} ({lag_text(part)})" if part.get("behind_s") else f"waits{place}"
     drafted = f" ({part['drafted']:,} not yet archived)" if part.get("drafted") else ""
-    return f"{counted(part['behind'], 'event')} behind{drafted}"
+    return lag_text(part) + drafted
 
 
 def only_copy(status: dict[str, Any], oldest_event_seq: int) -> list[str]:

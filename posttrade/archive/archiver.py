@@ -110,7 +110,7 @@ class Archiver:
         self._first_event = 0
         self._last_own: Manifest | None = None
         """The same, unless a restored copy of this exchange has added segments."""
-        self._behind = self._drafted = self._failures = self._flush_through = 0
+        self._behind = self._drafted = self._drafted_seq = self._failures = self._flush_through = 0
         self._wait_s = FIRST_WAIT_S
         self._reported_s = self._advanced_s = system.monotonic()
 
@@ -120,6 +120,7 @@ class Archiver:
             "event_seq": last.last_event if last else 0,
             "behind": self._behind,
             "drafted": self._drafted,
+            "drafted_event_seq": max(self._drafted_seq, last.last_event if last else 0),
             "failures": self._failures,
             "first_event_seq": self._first_event,
             "parts": last.number if last else 0,
@@ -328,6 +329,7 @@ class Archiver:
                     return
                 self._drafted += sum(one.events for one in records)
                 first = records[-1].first_event_seq + records[-1].events
+            self._drafted_seq = first - 1
             self._behind = Gaps(facts.gaps).count(first - 1, facts.last)
             self._note_progress()
             if system.monotonic() - self._reported_s > _REPORT_EVERY_S:

@@ -1,0 +1,99 @@
+"""How far the records and the signers are behind, for `exchange status`.
+
+A consumer that is slow or stuck does not see the end of the log, so the nodes give both figures.
+`behind_s` is the age of the oldest event that it lacks, which is 0 on an idle exchange. It is None
+if the node cannot say: it has deleted that event, is of release 0.4, or needs a certificate.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Sequence
+from typing import Any, Final
+
+from replicated_exchange.cluster.gaps import Gaps, base_of
+from replicated_exchange.cluster.tools import admin
+from replicated_exchange.exchange.config.errors import ConfigError
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.nodes import Nodes
+from replicated_exchange.exchange.output import counted
+
+LATE_S: Final = 60.0
+"""As for the alert ExchangeReaderLags."""
+_TIMEOUT_S: Final = 1.0
+_RUNBOOK: Final = "see 'A reader is stopped or behind' in docs/operate/runbooks.md"
+
+
+async def _lag(config: Config, node: dict[str, Any], position: int) -> dict[str, Any]:
+    behind = Gaps(node.get("event_gaps", ())).count(position, node["event_seq"])
+    if not behind:
+        return {"behind": 0, "behind_s": 0.0}
+    nodes, node_id = Nodes(config), node["node_id"]
+    try:
+        asked = nodes.addresses[node_id], "node", ("age", position)
+        age_ns = await admin.query(*asked, timeout_s=_TIMEOUT_S, node_id=node_id, tls=nodes.tls)
+    except (admin.Unreachable, ConfigError, KeyError, ValueError):
+        return {"behind": behind, "behind_s": None}
+    return {"behind": behind, "behind_s": round(age_ns / 1e9, 1)}
+
+
+async def add_lags(config: Config, node: dict[str, Any], parts: dict[str, Any]) -> None:
+    """Measure the parts of the post-trade process against the status of a node."""
+
+    async def add(name: str, part: dict[str, Any]) -> None:
+        position = part.get("drafted_event_seq" if name == "archive" else "event_seq")
+        part["behind_s"] = None
+        # A part may read the log of another partition.
+        if position is not None and base_of(position) <= node["event_seq"]:
+            part |= await _lag(config, node, position)
+
+    await asyncio.gather(*(add(name, part) for name, part in parts.items() if "behind" in part))
+
+
+async def signer_lags(config: Config, nodes: Sequence[dict[str, Any]]) -> list[dict[str, Any]]:
+    """The events of each node that its signer has yet to hash."""
+
+    async def of(node: dict[str, Any]) -> dict[str, Any]:
+        position = max(node.get("hashed_event_seq", 0), node["signed_event_seq"])
+        facts = {"node_id": node["node_id"], "behind": None, "behind_s": None}
+        # A node learns the position when it first gives its signer work.
+        is_known = position or node["uptime_s"] > config.audit.checkpoint_s + LATE_S
+        return facts | await _lag(config, node, position) if is_known else facts
+
+    return await asyncio.gather(*(of(node) for node in nodes if "signed_event_seq" in node))
+
+
+def lag_text(lag: dict[str, Any]) -> str:
+    seconds = f" and {lag['behind_s']:,.1f} s" if lag.get("behind_s") else ""
+    return f"{counted(lag['behind'], 'event')}{seconds} behind"
+
+
+def _is_late(lag: dict[str, Any], uptime_s: float, limit_s: float) -> bool:
+    """The time during which the exchange was stopped does not count."""
+    return min(lag.get("behind_s") or 0, uptime_s) > limit_s
+
+
+def late_parts(parts: dict[str, Any], uptime_s: float) -> list[str]:
+    """Warnings. The archive reads no events while it completes a segment, and the nodes have their
+    own warning for it."""
+    return [
+        f"WARNING: {name} is {lag_text(part)}: {_RUNBOOK}"
+        for name, part in parts.items()
+        if name != "archive" and not part["problem"] and _is_late(part, uptime_s, LATE_S)
+    ]
+
+
+def signer_lines(
+    lags: Sequence[dict[str, Any]], nodes: Sequence[dict[str, Any]], checkpoint_s: int
+) -> list[str]:
+    """One line for the slowest signer, and warnings. A few events wait for the next checkpoint."""
+    if not (known := [each for each in lags if each["behind"] is not None]):
+        return ["signers: before their first checkpoint"] if lags else []
+    slowest = max(known, key=lambda each: each["behind"])
+    uptimes_s = {one["node_id"]: one["uptime_s"] for one in nodes if "signer_warning" not in one}
+    return [f"signers: {lag_text(slowest)}; they sign every {checkpoint_s} s"] + [
+        f"WARNING: the signer of node {each['node_id']} is {lag_text(each)}: check the log of that "
+        "node, and the load of its machine"
+        for each in known
+        if _is_late(each, uptimes_s.get(each["node_id"], 0), checkpoint_s + LATE_S)
+    ]

@@ -1,0 +1,74 @@
+"""`exchange status` says how far the records and the signers are behind."""
+
+from __future__ import annotations
+
+import asyncio
+
+import pytest
+from support.embedded import CALM, embedded_exchange
+
+from replicated_exchange.exchange.records.lags import late_parts, signer_lines
+from replicated_exchange.harness.local import WITH_POST_TRADE
+from replicated_exchange.posttrade.audit.signing_node import SigningNode
+from replicated_exchange.posttrade.follower import ConsumerRunner
+
+
+@pytest.mark.embedded
+async def test_records_that_are_minutes_behind_are_reported_and_catch_up(tmp_path, monkeypatch):
+    may_work, write, call = asyncio.Event(), ConsumerRunner._write_piece, SigningNode._call
+
+    async def slow_write(runner, *batches):
+        if runner.name == "store":
+            await may_work.wait()
+        await write(runner, *batches)
+
+    async def slow_call(node, request):
+        if node.node_id == 2:
+            await may_work.wait()
+        return await call(node, request)
+
+    async def status():
+        facts = await exchange.verb("status")
+        named = facts["posttrade"]["parts"] | {one["node_id"]: one for one in facts["signers"]}
+        assert {"store", "clearing", "history", "archive", 1, 2, 3} <= named.keys()
+        lags = {k: (one["behind"], one["behind_s"]) for k, one in named.items() if "behind" in one}
+        late = {name: lag for name, lag in lags.items() if lag != (0, 0)}
+        return facts["nodes"][0]["event_seq"], late, facts["warnings"]
+
+    monkeypatch.setattr(ConsumerRunner, "_write_piece", slow_write)
+    monkeypatch.setattr(SigningNode, "_call", slow_call)
+    may_work.set()
+    changes = {"archive.folder": '"archive"', "audit.checkpoint_s": "5"}
+    async with embedded_exchange(tmp_path, CALM | WITH_POST_TRADE | changes) as exchange:
+        await asyncio.sleep(70)
+        before, *idle = await status()
+        assert idle == [{}, []]
+        may_work.clear()
+        for word in ("halt", "resume"):
+            await exchange.verb("market", word, "AAPL")
+            await asyncio.sleep(62)
+        last, late, warnings = await status()
+        assert late == dict.fromkeys(("store", 2), (last - before, pytest.approx(124, abs=2)))
+        assert [each.split(" is ")[0] for each in warnings] == ["store", "the signer of node 2"]
+        shown = await exchange.output("status")
+        for start in ("post-trade: store", "signers:"):
+            assert f"{start} {last - before} events and 12" in shown
+        may_work.set()
+        await asyncio.sleep(10)
+        assert await status() == (last, {}, [])
+
+
+@pytest.mark.parametrize(
+    ("behind_s", "uptime_s", "warnings"),
+    [
+        (59, 999, (0, 0)),
+        (61, 999, (1, 0)),
+        (121, 999, (1, 1)),
+        (999, 9, (0, 0)),
+        (None, 999, (0, 0)),
+    ],
+)
+def test_only_a_long_lag_of_a_running_exchange_is_a_warning(behind_s, uptime_s, warnings):
+    lag = {"node_id": 1, "behind": 5, "behind_s": behind_s, "problem": ""}
+    of_signers = signer_lines([lag], [{"node_id": 1, "uptime_s": uptime_s}], 60)[1:]
+    assert (len(late_parts({"store": lag, "archive": lag}, uptime_s)), len(of_signers)) == warnings
