@@ -3,16 +3,21 @@
 from __future__ import annotations
 
 import copy
+from functools import partial
 
 import pytest
+from support.embedded import embedded_exchange
 
 from replicated_exchange.cluster.errors import NoQuorum
 from replicated_exchange.cluster.machine.timings import Timings
-from replicated_exchange.cluster.reader import Position, ReadBatch
+from replicated_exchange.cluster.reader import EventReader, Position, ReadBatch
+from replicated_exchange.cluster.tools import admin
+from replicated_exchange.exchange.config.settings import node_addresses
 from replicated_exchange.gateway.operations import sampler
 from replicated_exchange.gateway.operations.health import count_instruments, overall_state
 from replicated_exchange.gateway.operations.history import RANGES, History, Measurement
 from replicated_exchange.gateway.operations.sampler import Reading, Sampler
+from replicated_exchange.oms.commands import CommandKind, EnterOrder
 from replicated_exchange.oms.events import EventKind
 
 START = 960_000.0
@@ -121,6 +126,22 @@ async def test_a_busy_exchange_costs_a_bounded_read_and_its_rates_are_marked_as_
     assert cluster.events.read == read
     assert cluster.last(1, "orders", "rate") == [100_000]
     assert cluster.sampler.history.read("5m", [])["isEstimate"][-2:] == [False, True]
+
+
+@pytest.mark.slow
+@pytest.mark.embedded
+async def test_the_packed_events_of_real_nodes_are_counted(tmp_path):
+    async with embedded_exchange(tmp_path / "x") as exchange:
+        nodes = node_addresses(exchange.config)
+        for name in "abc":
+            order = EnterOrder(
+                CommandKind.ENTER_ORDER, "CLIENT1", 0, "ACC1", name, "NONE", 1, 2, 3, 1, 100
+            )
+            await admin.submit(nodes, order, owners=("CLIENT1",))
+        last = (await exchange.wait_until_level())[1]["event_seq"]
+        counting = Sampler(None, nodes, partial(EventReader, admin.tool_name(), nodes))
+        counts = await counting._count(last, last, last)
+        assert {name: count for name, count in counts.items() if count} == {"rejectedOrders": 3}
 
 
 def test_long_steps_tell_how_much_was_measured_and_old_ones_are_dropped():
