@@ -168,7 +168,7 @@ class ConsumerRunner:
         pause_s = self._consumer.pause_s
         busy_pause_s = max(pause_s, self._consumer.busy_pause_s)
         while (batches := await waiting.take(timeout_s=LONGEST_WAIT_S)) is not None:
-            events = sum(len(each.events) for each in batches)
+            events = waiting.taken_events
             if batches:
                 self.behind = batches[-1].behind + events
                 for piece in self._failing.pieces(batches) if self._failing else (batches,):
@@ -237,12 +237,13 @@ class ConsumerRunner:
 
 
 class _Waiting:
-    """The batches between reader and writer. An empty batch counts as one event."""
+    """The batches between reader and writer. Their number has the same limit as their events."""
 
     def __init__(self, most_events: int) -> None:
         self._most_events = most_events
         self._batches: list[ReadBatch] = []
-        self._events = 0
+        self._events = self.taken_events = 0
+        """Of the waiting batches, and of the last `take`."""
         self._is_finished = False
         self._has_some, self._is_full, self.has_room = (asyncio.Event() for _ in range(3))
 
@@ -251,8 +252,8 @@ class _Waiting:
         if not self._batches:
             self._has_some.set()
         self._batches.append(batch)
-        self._events += len(batch.events) or 1
-        if self._events < self._most_events:
+        self._events += len(batch.events)
+        if self._events < self._most_events > len(self._batches):
             return True
         self.has_room.clear()
         self._is_full.set()
@@ -267,6 +268,7 @@ class _Waiting:
         """All waiting batches; [] after the timeout; None after the last one."""
         if not self._is_finished:
             await wait_at_most(self._has_some, timeout_s)
+        self.taken_events = self._events
         batches, self._batches, self._events = self._batches, [], 0
         if self._is_finished:
             return batches or None

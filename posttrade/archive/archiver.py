@@ -48,7 +48,7 @@ from replicated_exchange.posttrade.archive.manifest import (
 from replicated_exchange.posttrade.archive.reading import Archive
 from replicated_exchange.posttrade.consumer import Unavailable
 from replicated_exchange.posttrade.dates import changes_at, with_changes
-from replicated_exchange.posttrade.follower import FIRST_WAIT_S, LONGEST_WAIT_S
+from replicated_exchange.posttrade.follower import BUSY_EVENTS, FIRST_WAIT_S, LONGEST_WAIT_S
 from replicated_exchange.posttrade.restore_confirmation import LaterEvents, Takeover
 
 Supplement: TypeAlias = Callable[[int, int], Awaitable[dict[str, bytes]]]
@@ -56,6 +56,8 @@ Supplement: TypeAlias = Callable[[int, int], Awaitable[dict[str, bytes]]]
 Unavailable."""
 
 _POLL_S: Final = 0.25
+_BUSY_POLL_S: Final = 0.75
+"""After BUSY_EVENTS, so that most pieces are full."""
 _REPORT_EVERY_S: Final = 1.0
 _STAY_S: Final = 10.0
 """How long the archive reads from a node that is no level follower, before it chooses again."""
@@ -318,7 +320,7 @@ class Archiver:
 
     async def _gather(self, draft: Draft, leader: LogFacts, holding: Holding, first: int) -> None:
         """Fill a draft with events until it is due."""
-        node_id, chosen_s = holding.node_id, system.monotonic()
+        node_id, chosen_s, polled = holding.node_id, system.monotonic(), first
         while True:
             facts, records = await self._nodes.records(node_id, first)
             is_same = (facts.cluster_id, facts.gaps) == (leader.cluster_id, leader.gaps)
@@ -339,7 +341,8 @@ class Archiver:
                 ends_copy = draft.first and self._last_own is not self._last
                 if is_wanted or ends_copy or draft.is_due(system.time_ns()):
                     return
-                await asyncio.tasks.sleep(_POLL_S)
+                is_busy, polled = first - polled >= BUSY_EVENTS, first
+                await asyncio.tasks.sleep(_BUSY_POLL_S if is_busy else _POLL_S)
             if facts.standing is not Standing.FOLLOWS and system.monotonic() - chosen_s > _STAY_S:
                 _, holdings = await self._nodes.holdings()
                 node_id, chosen_s = _best(holdings, first).node_id, system.monotonic()

@@ -14,7 +14,7 @@ from replicated_exchange.posttrade.follower import ConsumerRunner
 
 
 @pytest.mark.embedded
-async def test_records_that_are_minutes_behind_are_reported_and_catch_up(tmp_path, monkeypatch):
+async def test_records_that_are_far_behind_are_reported_and_catch_up(tmp_path, monkeypatch):
     may_work, write, call = asyncio.Event(), ConsumerRunner._write_piece, SigningNode._call
 
     async def slow_write(runner, *batches):
@@ -37,24 +37,25 @@ async def test_records_that_are_minutes_behind_are_reported_and_catch_up(tmp_pat
 
     monkeypatch.setattr(ConsumerRunner, "_write_piece", slow_write)
     monkeypatch.setattr(SigningNode, "_call", slow_call)
+    monkeypatch.setattr("replicated_exchange.exchange.records.lags.LATE_S", 4)
     may_work.set()
-    changes = {"archive.folder": '"archive"', "audit.checkpoint_s": "5"}
+    changes = {"archive.folder": '"archive"', "audit.checkpoint_s": "2"}
     async with embedded_exchange(tmp_path, CALM | WITH_POST_TRADE | changes) as exchange:
-        await asyncio.sleep(70)
+        await asyncio.sleep(9)
         before, *idle = await status()
         assert idle == [{}, []]
         may_work.clear()
         for word in ("halt", "resume"):
             await exchange.verb("market", word, "AAPL")
-            await asyncio.sleep(62)
+            await asyncio.sleep(6)
         last, late, warnings = await status()
-        assert late == dict.fromkeys(("store", 2), (last - before, pytest.approx(124, abs=2)))
+        assert late == dict.fromkeys(("store", 2), (last - before, pytest.approx(12, abs=1)))
         assert [each.split(" is ")[0] for each in warnings] == ["store", "the signer of node 2"]
         shown = await exchange.output("status")
         for start in ("post-trade: store", "signers:"):
-            assert f"{start} {last - before} events and 12" in shown
+            assert f"{start} {last - before} events and 1" in shown
         may_work.set()
-        await asyncio.sleep(10)
+        await asyncio.sleep(4)
         assert await status() == (last, {}, [])
 
 

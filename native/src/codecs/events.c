@@ -16,9 +16,14 @@ static Events *new_events(PyTypeObject *type)
 
 static void events_dealloc(Events *self)
 {
-    free(self->bytes);
-    free(self->ends);
-    free(self->numbers);
+    if (self->piece) {
+        Py_DECREF(self->piece);
+        PyMem_Free(self->numbers);
+    } else {
+        free(self->bytes);
+        free(self->ends);
+        free(self->numbers);
+    }
     Py_TYPE(self)->tp_free(self);
 }
 

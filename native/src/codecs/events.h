@@ -11,6 +11,9 @@ typedef struct {
     size_t count, ends_room;
     uint64_t *numbers; /* of each event, if they came in a frame; else NULL */
     size_t numbers_room;
+    /* If set, `bytes` are a part of this object, `ends` follow `numbers` in one block of Python's
+     * allocator, and no event can be added. */
+    PyObject *piece;
 } Events;
 
 extern PyTypeObject EventsType;

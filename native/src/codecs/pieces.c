@@ -2,7 +2,7 @@
 #include "base/output.h"
 #include "codecs.h"
 
-enum { RECORD_FIELDS = 6, PIECE_FIELDS = 4, KINDS = 256, USUAL_EVENT_SIZE = 48 };
+enum { RECORD_FIELDS = 6, PIECE_FIELDS = 4, KINDS = 256 };
 
 /* Python's decoder limits the depth of arrays, so it gets an event with more of them. */
 enum { ARRAYS_OF_AN_EVENT = 500 };
@@ -196,37 +196,45 @@ PyObject *kinds_in(PyObject *Py_UNUSED(module), PyObject *args)
 /* --- the reader ------------------------------------------------------------------------------- */
 
 /* Read the numbers and the events of a record whose last event is `last`. */
-static void read_numbered_events(Reader *reader, uint64_t last, Events *events)
+static void read_numbered_events(PyObject *body, Reader *reader, uint64_t last, Events *events)
 {
     size_t given = read_array(reader);
     Reader numbers = *reader;
     skip_values(reader, given);
     size_t count = read_array(reader);
-    if (given ? given != count : count > last)
+    if ((given ? given != count : count > last) || count > (size_t)(reader->end - reader->at))
         fail(reader);
-    size_t expected = Py_MIN(count, (size_t)(reader->end - reader->at) / USUAL_EVENT_SIZE);
-    RESERVE(events->bytes, events->room, expected * USUAL_EVENT_SIZE);
-    RESERVE(events->ends, events->ends_room, expected);
-    RESERVE(events->numbers, events->numbers_room, expected);
+    if (reader->failed || count == 0)
+        return;
+    events->piece = Py_NewRef(body);
+    events->bytes = (uint8_t *)reader->at;
+    events->numbers = allocated(PyMem_Malloc(count * (sizeof(uint64_t) + sizeof(size_t))));
+    events->ends = (size_t *)(events->numbers + count);
     for (size_t i = 0; i < count && !reader->failed; i++) {
-        uint64_t number = given ? read_unsigned(&numbers) : last - count + 1 + i;
-        add_numbered_event(events, number, read_sound_value(reader));
+        events->numbers[i] = given ? read_unsigned(&numbers) : last - count + 1 + i;
+        read_sound_value(reader);
+        end_event(events, reader->at);
     }
     if (numbers.failed)
         fail(reader);
 }
 
 /* cluster.reader._numbered */
-static PyObject *read_record(Reader *reader, PyTypeObject *type)
+static PyObject *read_record(PyObject *body, Reader *reader, PyTypeObject *type)
 {
     if (read_array(reader) != RECORD_FIELDS)
         fail(reader);
     unsigned long long log_index = read_unsigned(reader), epoch = read_unsigned(reader);
     unsigned long long time_ns = read_unsigned(reader), last = read_unsigned(reader);
     Events *events = allocated(type->tp_alloc(type, 0));
-    read_numbered_events(reader, last, events);
+    read_numbered_events(body, reader, last, events);
     unsigned long long first = events->count ? events->numbers[0] : last;
-    return allocated(Py_BuildValue("KKKKKN", log_index, epoch, time_ns, first, last, events));
+    const uint64_t head[] = {log_index, epoch, time_ns, first, last};
+    PyObject *record = allocated(PyTuple_New(RECORD_FIELDS));
+    for (size_t i = 0; i < Py_ARRAY_LENGTH(head); i++)
+        PyTuple_SET_ITEM(record, i, new_unsigned(head[i]));
+    PyTuple_SET_ITEM(record, RECORD_FIELDS - 1, (PyObject *)events);
+    return record;
 }
 
 PyObject *read_piece(PyObject *Py_UNUSED(module), PyObject *args)
@@ -244,7 +252,7 @@ PyObject *read_piece(PyObject *Py_UNUSED(module), PyObject *args)
     unsigned long long standing = read_unsigned(&reader), last = read_unsigned(&reader);
     PyObject *records = allocated(PyList_New(0));
     for (size_t left = read_array(&reader); left > 0 && !reader.failed; left--)
-        give_to_list(records, read_record(&reader, type));
+        give_to_list(records, read_record(body, &reader, type));
     if (!reader.failed && reader.at == reader.end)
         return Py_BuildValue("KKN", standing, last, records);
     Py_DECREF(records);

@@ -206,6 +206,23 @@ def test_conduct_that_earlier_rules_have_reported_gets_no_second_id(day, path, v
     assert len(content(path)) == count
 
 
+def test_a_stop_replaces_a_quick_checkpoint_by_one_for_the_previous_release(day, path, monkeypatch):
+    def stored():
+        with closing(sqlite3.connect(path)) as db:
+            ((data,),) = db.execute("SELECT memory FROM checkpoints")
+        return data
+
+    monkeypatch.setattr(checkpoints, "LARGE_BYTES", 1)
+    follow(path, day.batches, is_killed=True)
+    quick = stored()
+    assert checkpoints.is_zstandard(quick)
+    follow(path, [])
+    assert zlib.decompress(stored()[32:])
+    assert checkpoints.decode(stored()).sizes() == checkpoints.decode(quick).sizes()
+    cut = quick[32:-9]
+    assert checkpoints.decode(hashlib.sha256(checkpoints._LAYOUT + cut).digest() + cut) is None
+
+
 def test_no_byte_of_a_checkpoint_depends_on_the_place_of_a_class(monkeypatch):
     memory = Memory()
     stored = checkpoints.encode(memory)
