@@ -7,12 +7,14 @@ import shutil
 import time
 from collections import Counter
 from collections.abc import Iterable, Mapping
+from dataclasses import replace
 from itertools import islice
 from pathlib import Path
 from typing import Any, Final
 
 from replicated_exchange.exchange.output import say
-from replicated_exchange.harness.bench import counters
+from replicated_exchange.harness.bench import counters, dirty_pages
+from replicated_exchange.harness.bench.disk_guard import DISK_BOUNDS, count_writes
 from replicated_exchange.harness.bench.figures import Facts
 from replicated_exchange.harness.bench.flow import CYCLE, NS_PER_REQUEST
 from replicated_exchange.harness.bench.load import BOTH, Market, Setup, set_up
@@ -29,24 +31,43 @@ _AFTER_TICK_S: Final = 0.2
 FREQUENT_PER_REQUEST, FREQUENT_PER_S = 0.1, 3_000
 """Calls from one function to another. Rarer ones belong to a batch, a heartbeat or a tick, and
 their share depends on the speed of the machine. Of a tick's calls, about 900 are of one pair."""
+_DISK_FLOW: Final = "mixed"
 _CALLS_SHOWN: Final = 10
 _TIMEOUT_S: Final = 120.0
 
 
 async def run_guard(flows: Iterable[str], program: Path | None, *, spares: bool = False) -> Facts:
-    """Count each flow on an exchange of its own. Raises LocalExchangeError."""
+    """Count each flow on an exchange of its own, and with the mixed one the writes of a whole
+    exchange. Raises LocalExchangeError."""
     found, problems = {}, []
     for flow in flows:
         say(f"{flow}: {CLIENTS} sessions over FIX and OUCH, window {WINDOW}")
-        market = Market(
-            entry=BOTH, clients=CLIENTS, symbols=SYMBOLS, flow=flow, program=program, spares=spares
-        )
+        market = _market(flow, program, spares)
         with temporary_folder() as folder:
             shutil.copy(counters.__file__, folder / "sitecustomize.py")
             async with set_up(market, python_path=folder) as setup:
                 found[flow] = facts = await _count(setup, folder)
         problems += [f"{flow}: {each}" for each in facts.pop("problems") + excesses(facts)]
-    return {"flows": found, "bounds": BOUNDS, "problems": problems}
+    disk = await _count_disk(program, spares) if _DISK_FLOW in found else None
+    if disk is not None:
+        problems += [f"disk: {each}" for each in disk.pop("problems") + excesses(disk, DISK_BOUNDS)]
+    return {"flows": found, "disk": disk, "bounds": BOUNDS | DISK_BOUNDS, "problems": problems}
+
+
+async def _count_disk(program: Path | None, spares: bool) -> Facts | None:
+    if not dirty_pages.are_visible():
+        say("disk: NOT counted. That needs Linux 6.5 or later, and TMPDIR on a disk")
+        return None
+    say(f"disk: the {_DISK_FLOW} flow and a backup, with all processes")
+    market = replace(_market(_DISK_FLOW, program, spares), whole=True)
+    async with set_up(market) as setup:
+        return await count_writes(setup)
+
+
+def _market(flow: str, program: Path | None, spares: bool) -> Market:
+    return Market(
+        entry=BOTH, clients=CLIENTS, symbols=SYMBOLS, flow=flow, program=program, spares=spares
+    )
 
 
 async def _count(setup: Setup, folder: Path) -> Facts:
@@ -111,10 +132,10 @@ def frequent_calls(calls: Mapping[str, int], requests: int, seconds: float) -> d
     return {pair: round(count / requests, 2) for pair, count in pairs if count >= least}
 
 
-def excesses(facts: Facts) -> list[str]:
+def excesses(facts: Facts, bounds: Mapping[str, float] = BOUNDS) -> list[str]:
     """A sentence for each count that is missing or exceeds its bound."""
     return [
         f"{key} is {json.dumps(facts[key])}, and at most {bound} is allowed"
-        for key, bound in BOUNDS.items()
+        for key, bound in bounds.items()
         if facts[key] is None or facts[key] > bound
     ]

@@ -441,8 +441,10 @@ def guard(flows: tuple[str, ...], program: Path | None, spares: bool, as_json: b
 
     Runs each flow of `exchange dev bench throughput` over FIX and OUCH with a full window. Exit 1
     if the share of commands in Python, the waiting commands or the Python calls per request exceed
-    their bounds, or if anything was lost, duplicated or unequal.
+    their bounds, or if anything was lost, duplicated or unequal. The mixed flow also runs with all
+    processes, against bounds on the largest burst of writes and on the bytes per request.
     """
+    from replicated_exchange.harness.bench.disk_guard import DISK_BOUNDS
     from replicated_exchange.harness.bench.guard import BOUNDS, run_guard
 
     facts = _run(run_guard(flows or _FLOWS.choices, program, spares=spares), "guard")
@@ -452,6 +454,9 @@ def guard(flows: tuple[str, ...], program: Path | None, spares: bool, as_json: b
         counts = {**facts["flows"], "bound": BOUNDS}
         rows = [[name, *(str(each[key]) for key in BOUNDS)] for name, each in counts.items()]
         print_table("guard", ["flow", *BOUNDS], rows)
+        if disk := facts["disk"]:
+            rows = [[key, str(disk[key]), str(bound)] for key, bound in DISK_BOUNDS.items()]
+            print_table("disk", ["count", "value", "bound"], rows)
     for problem in facts["problems"]:
         say(problem)
     return EXIT_PROBLEM if facts["problems"] else EXIT_OK
