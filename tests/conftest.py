@@ -25,6 +25,7 @@ import pytest
 import uvloop
 from hypothesis import HealthCheck, settings
 from support.child_processes import OWNER, end_leftovers, starts_an_exchange
+from support.disk_thread import wait_for_disk_jobs
 from support.layout import LAYERS
 from support.stories import Story, rewrite_story
 
@@ -254,6 +255,13 @@ def few_descriptors_are_left() -> Iterator[None]:
     )
 
 
+@pytest.fixture(autouse=True)
+def no_disk_job_is_left() -> Iterator[None]:
+    """It would sync a folder and close a descriptor during a test that counts those."""
+    yield
+    wait_for_disk_jobs()
+
+
 @pytest.fixture
 def abandoned_stores(
     monkeypatch: pytest.MonkeyPatch, tmp_path_factory: pytest.TempPathFactory
@@ -271,6 +279,7 @@ def abandoned_stores(
 
     monkeypatch.setattr(os, "open", recording_open)
     yield
+    wait_for_disk_jobs()
     for descriptor, file in opened.items():
         with contextlib.suppress(OSError):  # it is closed already
             if os.path.samestat(os.fstat(descriptor), file):  # else the number has a new use

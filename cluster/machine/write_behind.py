@@ -15,6 +15,7 @@ from contextlib import suppress
 from itertools import count, islice
 from pathlib import Path
 from typing import Final
+from weakref import WeakKeyDictionary
 
 from replicated_exchange.cluster.machine import disk_steps, system
 from replicated_exchange.cluster.machine.disk_steps import PAUSE_S, STEP_BYTES
@@ -104,12 +105,12 @@ def close(descriptor: int, folder: Path) -> None:
 
 
 class _Worker:
-    """Its thread runs while there is a file or a job."""
+    """Its thread starts at the first use, and sleeps while there is neither a file nor a job."""
 
     def __init__(self) -> None:
-        self.files: dict[GrowingFile, None] = {}
+        self.files: WeakKeyDictionary[GrowingFile, None] = WeakKeyDictionary()
         self.jobs: deque[Iterator[None]] = deque()
-        self._lock = threading.Lock()
+        self._lock, self._has_work = threading.Lock(), threading.Event()
         self._is_running = False
 
     def follow(self, file: GrowingFile) -> None:
@@ -125,6 +126,7 @@ class _Worker:
             if not self._is_running:
                 system.start_thread(self._run, "write-behind")
                 self._is_running = True
+        self._has_work.set()
 
     def _run(self) -> None:
         for number in count():
@@ -132,15 +134,15 @@ class _Worker:
             jobs = len(self.jobs)
             system.sleep(ROUND_S)
             self.take_round(number, jobs)
-            with self._lock:
-                if not (self.files or self.jobs):
-                    self._is_running = False
-                    return
+            self._has_work.clear()
+            if not (self.files or self.jobs):
+                self._has_work.wait()
 
     def take_round(self, number: int, jobs: int) -> None:
         """Serve all files, and a bounded part of so many jobs."""
         sent = 0
-        for turn, file in enumerate(self.files.copy(), number):
+        files = (each() for each in self.files.keyrefs())  # other threads add and remove some
+        for turn, file in enumerate(filter(None, files), number):
             for size in file.steps(DUE_BYTES if turn % ROUNDS_PER_SWEEP else mmap.PAGESIZE):
                 if (sent := sent + size) >= DUE_BYTES:
                     system.sleep(PAUSE_S)

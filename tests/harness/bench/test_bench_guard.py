@@ -6,7 +6,10 @@ import cProfile
 
 import pytest
 
+from replicated_exchange.cluster.machine import disk_steps
+from replicated_exchange.harness.bench import dirty_pages
 from replicated_exchange.harness.bench.counters import calls_of
+from replicated_exchange.harness.bench.disk_guard import DISK_BOUNDS
 from replicated_exchange.harness.bench.guard import BOUNDS, excesses, frequent_calls
 from replicated_exchange.harness.bench.load import BOTH, Market
 
@@ -53,3 +56,16 @@ def test_a_count_above_its_bound_or_a_missing_one_is_a_problem(key):
 def test_half_of_the_clients_use_each_protocol():
     members = Market(entry=BOTH, clients=8, symbols=1).members()
     assert (members.count("[[fix_sessions]]"), members.count("[[ouch_users]]")) == (4, 4)
+
+
+@pytest.mark.skipif(not dirty_pages.are_visible(), reason="the system does not report dirty pages")
+def test_a_careless_writer_exceeds_the_bound_and_one_with_steps_does_not(tmp_path):
+    bound = DISK_BOUNDS["largest_burst_bytes"]
+    with dirty_pages.watching(tmp_path) as bursts:
+        with disk_steps.open_file(tmp_path / "careful") as file:
+            file.write(bytes(2 * bound + 1))
+        (tmp_path / "careless").write_bytes(bytes(2 * bound))
+    assert bursts["careful"] <= disk_steps.STEP_BYTES
+    assert excesses(DISK_BOUNDS, DISK_BOUNDS) == []
+    (sentence,) = excesses(DISK_BOUNDS | {"largest_burst_bytes": bursts["careless"]}, DISK_BOUNDS)
+    assert sentence.startswith("largest_burst_bytes")
