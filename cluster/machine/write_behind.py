@@ -21,6 +21,8 @@ from replicated_exchange.cluster.machine import disk_steps, system
 from replicated_exchange.cluster.machine.disk_steps import PAUSE_S, STEP_BYTES
 
 ROUND_S: Final = 0.1
+REST_S: Final = 0.4
+"""Added to each round after a sweep in which no file has grown by a page."""
 ROUNDS_PER_SWEEP: Final = 20
 """Once in so many rounds a file gets a step however little it has grown. The rests of a thousand
 sessions would otherwise add up to a burst."""
@@ -112,6 +114,7 @@ class _Worker:
         self.jobs: deque[Iterator[None]] = deque()
         self._lock, self._has_work = threading.Lock(), threading.Event()
         self._is_running = False
+        self._quiet_rounds = 0
 
     def follow(self, file: GrowingFile) -> None:
         self.files[file] = None
@@ -135,15 +138,21 @@ class _Worker:
             system.sleep(ROUND_S)
             self.take_round(number, jobs)
             self._has_work.clear()
-            if not (self.files or self.jobs):
-                self._has_work.wait()
+            if not self.jobs and (self.is_quiet or not self.files):
+                self._has_work.wait(REST_S if self.files else None)
+
+    @property
+    def is_quiet(self) -> bool:
+        return self._quiet_rounds > ROUNDS_PER_SWEEP
 
     def take_round(self, number: int, jobs: int) -> None:
         """Serve all files, and a bounded part of so many jobs."""
+        self._quiet_rounds += 1
         sent = 0
         files = (each() for each in self.files.keyrefs())  # other threads add and remove some
         for turn, file in enumerate(filter(None, files), number):
             for size in file.steps(DUE_BYTES if turn % ROUNDS_PER_SWEEP else mmap.PAGESIZE):
+                self._quiet_rounds = 0
                 if (sent := sent + size) >= DUE_BYTES:
                     system.sleep(PAUSE_S)
                     sent = 0

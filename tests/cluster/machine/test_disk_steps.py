@@ -152,6 +152,16 @@ def test_the_rests_of_many_files_are_spread_over_the_rounds(tmp_path, calls):
             assert calls == [("start", 0, PAGE)] * 2 * rounds
 
 
+def test_the_thread_rests_while_no_file_grows(tmp_path, calls):
+    with closing(RealDisk().create(tmp_path / "file")) as file:
+        append(file, 0, 1)
+        take_rounds(ROUNDS_PER_SWEEP + 1)
+        assert write_behind._worker.is_quiet
+        append(file, 1, STEP)
+        take_rounds(ROUNDS_PER_SWEEP)
+        assert not write_behind._worker.is_quiet
+
+
 def send_reports(store, count):
     for _ in range(count):
         store.append_sent(store.next_out, bytes(1_024), event_seq=0, answered_seq=0, is_admin=False)
