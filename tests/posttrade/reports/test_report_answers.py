@@ -215,7 +215,11 @@ def test_no_question_about_one_account_reads_the_rows_of_others(unstored, monkey
     large = ("orders", "order_events", "executions", "trades", "cancel_rejects", "t", "b", "s", "e")
     steps = {step for step in steps if step.partition(" ")[2].partition(" ")[0] in large}
     assert any("orders_by_day_account (day=? AND account=?)" in step for step in steps)
-    assert [step for step in steps if step.startswith("SCAN") or step.endswith("(day=?)")] == []
+    assert [
+        step
+        for step in steps
+        if step.startswith("SCAN") or step.endswith(("(day=?)", ") AND day=?)"))
+    ] == []
 
 
 def test_tiers_follow_the_volume_and_leave_those_set_by_hand():

@@ -39,6 +39,7 @@ def named_rows(table, numbers):
         yield tuple(map(given.get, table.columns, blanks))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("table", [schema.ORDERS, schema.ORDER_EVENTS], ids=lambda each: each.name)
 def test_random_names_change_as_few_pages_in_ten_times_the_rows(in_sqlite, table):
     def pages(rows):
@@ -77,6 +78,8 @@ def test_a_search_for_a_name_reads_no_other_rows_even_after_an_early_analyze(in_
             db.set_progress_handler(lambda steps=steps: next(steps) < 0, 1)
             assert db.execute(f"SELECT order_id FROM {rows}", name).fetchall() == [(3000,)]
             assert next(steps) < 1_000, rows
+        (plan,) = db.execute("EXPLAIN QUERY PLAN SELECT * FROM orders WHERE day = 0")
+        assert "orders_by_day_first_cl_ord_id" in plan[3], "a whole day is read by stripes"
 
 
 def trading(writes, size, behind=0):
