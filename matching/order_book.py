@@ -94,6 +94,22 @@ class PriceLevel:
             yield order
             order = order._next
 
+    def move_to(self, price: int) -> bool:
+        """Take another price, unless it has a level. The caller then gives it to the orders."""
+        side = self.side
+        levels, key = side.levels, side.sign * price
+        if price in levels:
+            return False
+        levels[price] = levels.pop(self.price)
+        if len(levels) == 1:
+            side.keys.near[0] = key
+        else:
+            side.keys.remove(self.key)
+            side.keys.add(key)
+            side.best = side.level_at(side.keys.near[0])
+        self.price, self.key = price, key
+        return True
+
     def unlink(self, order: BookOrder) -> None:
         """Remove an order and subtract its leaves. Remove the level from its side if it is empty.
 

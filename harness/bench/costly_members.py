@@ -13,7 +13,7 @@ from typing import Any, Final, NamedTuple
 
 from replicated_exchange.harness.bench.figures import Facts
 from replicated_exchange.harness.bench.flow import CYCLE, MIDDLE_PRICE, TICK
-from replicated_exchange.harness.bench.load import Market
+from replicated_exchange.harness.bench.load import Market, toml_table
 from replicated_exchange.harness.bench.standing_orders import KEEPER
 from replicated_exchange.harness.bench.state_machine_load import CLIENTS, SYMBOLS, Node
 from replicated_exchange.matching.types import (
@@ -41,6 +41,7 @@ _MANY: Final = 10_000
 _NEVER_NS: Final = 2**62
 _OWN_SYMBOL: Final = f"S{SYMBOLS + 1}"
 """The others do not trade here, so its book stays as the member needs it."""
+_FURTHER_ACCOUNTS: Final = [f"{KEEPER}{number}" for number in range(11)]
 _BUY, _SELL = int(Side.BUY), int(Side.SELL)
 _GROUP: Final = {"self_trade_group": 1, "self_trade_action": int(SelfTradeAction.CANCEL_OLDEST)}
 _GTD: Final = {"time_in_force": TimeInForce.GTD, "expire_time_ns": _NEVER_NS}
@@ -101,11 +102,28 @@ def _held_up(symbol: str) -> Iterator[Command]:
     yield from (_order(symbol, _SELL, 5_000, 29) for _ in range(2))
 
 
-def _crossing_pegs(symbol: str) -> Iterator[Command]:
-    """They follow the midpoint together, and their sizes keep them from trading."""
-    for side, quantity in ((_BUY, 9_000), (_SELL, 8_000)):
-        peg = {"peg": PegType.MIDPOINT, **_ALL_OR_NONE}
-        yield _order(symbol, side, quantity, None, OrderType.PEGGED, **peg)
+def _crossing_pegs(*sales: int, **terms: Any) -> CostlyMember:
+    """They follow the midpoint together, and their sizes or their group keep them from trading."""
+    orders = (_BUY, 9_000), *((_SELL, quantity) for quantity in sales)
+    peg = {"peg": PegType.MIDPOINT, **_ALL_OR_NONE, **terms}
+    return _in_each(
+        lambda symbol: (_order(symbol, *each, None, OrderType.PEGGED, **peg) for each in orders)
+    )
+
+
+def _together(*members: CostlyMember) -> CostlyMember:
+    return CostlyMember(lambda symbols: chain(*(each.staying(symbols) for each in members)))
+
+
+def _of_all_accounts(member: CostlyMember) -> CostlyMember:
+    """The orders of a member from each further account, in one instrument."""
+    return CostlyMember(
+        lambda symbols: (
+            (order[0], name, *order[2:])
+            for name in _FURTHER_ACCOUNTS
+            for order in member.staying(symbols[-1:])
+        )
+    )
 
 
 def _pegs(orders: int, **terms: Any) -> CostlyMember:
@@ -165,17 +183,26 @@ MEMBERS: Final = {
     ),
     "all-or-none-across-many-prices": _in_each(_across_many_prices),
     "all-or-none-in-a-group": _in_each(_held_up),
-    "all-or-none-pegs-that-cross": _in_each(_crossing_pegs),
+    "all-or-none-pegs-that-cross": _crossing_pegs(8_000),
+    "three-all-or-none-pegs": _crossing_pegs(5_000, 5_000),
+    "three-all-or-none-pegs-and-96-pegs": _together(_crossing_pegs(5_000, 5_000), _pegs(96)),
+    "all-or-none-pegs-in-a-group": _crossing_pegs(9_000, **_GROUP),
+    "pegs-of-eleven-accounts": _of_all_accounts(_pegs(PEGS_PER_ACCOUNT)),
+    "pegs-and-gtd-at-the-best-price": _together(_pegs(96), _everywhere(1, 9_000, 0, **_GTD)),
     "gtd-at-the-best-price": _everywhere(1, 9_000, 0, **_GTD),
     "trailing-stops": _everywhere(100, 1, None, OrderType.STOP, trail_amount=300 * TICK),
 }
 
 
 class _Market(Market):
-    """The mixed flow, with one instrument that its clients leave alone."""
+    """The mixed flow, with one instrument that its clients leave alone, and further accounts."""
 
     def members(self) -> str:
-        return f'{super().members()}\n[[instruments]]\nsymbol = "{_OWN_SYMBOL}"\n'
+        tables = [super().members(), toml_table("instruments", symbol=_OWN_SYMBOL)]
+        for name in _FURTHER_ACCOUNTS:
+            tables.append(toml_table("accounts", account=name))
+            tables.append(toml_table("fix_sessions", comp_id=name, account=name))
+        return "".join(tables)
 
 
 def _measure(member: CostlyMember, requests: int, rules: int) -> Facts:

@@ -5,7 +5,7 @@ from random import Random
 
 import pytest
 from mixed_commands import MixedCommands
-from plain_commands import STEP_NS, TICKS
+from plain_commands import MIDDLES, STEP_NS, TICKS
 from support.seeds import seeds
 from support.twins import Twins, in_a_log
 
@@ -58,10 +58,42 @@ class CostlyCommands(MixedCommands):
         return command
 
 
-def play(seed, count, version):
+class CrossingPegs(MixedCommands):
+    """Many hidden orders cross inside a wide spread, and sizes and groups keep most from trading."""
+
+    def __init__(self, seed):
+        super().__init__(seed)
+        self._width = 12
+        self._shares |= {"peg": 0.02, "market": 0.01, "minimum": 0.25}
+
+    def _price(self, symbol, side):
+        away = TICKS[symbol] * self._random.choice((-4, *range(2, self._width)))
+        return MIDDLES[symbol] + (-away if side == 1 else away)
+
+    def _quantity(self):
+        random, is_large, self._is_large = self._random, self._is_large, False
+        return 10 * random.randint(*((50, 150) if is_large else (1, 20)))
+
+    def _enter(self):
+        self._has_minimum = self._is_large = self._has("minimum")
+        return super()._enter()
+
+    def _kind(self, symbol, side, tif, price):
+        if not self._has_minimum:
+            return super()._kind(symbol, side, tif, price)
+        random, tick = self._random, TICKS[symbol]
+        least = random.choice((*[{"instructions": 4}] * 18, {"min_qty": 500}, {"min_qty": 1}))
+        terms = self._terms(False)._replace(**least)
+        middle = MIDDLES[symbol] + tick * random.randint(-8, 8)
+        if random.random() < 0.2:
+            return 2, 0, middle, terms
+        return 80, 0, random.choice((0, 0, middle)), terms._replace(peg=random.choice((2, 3, 3)))
+
+
+def play(seed, count, version, source=CostlyCommands):
     """Entries as a leader makes them. Returns how many commands have waited, and how many
     commands Python has run in the machine with the core."""
-    random, script = Random(seed), list(islice(CostlyCommands(seed), count))
+    random, script = Random(seed), list(islice(source(seed), count))
     twins, event_seq, in_python, waits = Twins(), 1, 0, 0
     twins.reference.state.rules = twins.compiled.state.rules = RULES[version]
     while script:
@@ -86,6 +118,14 @@ def play(seed, count, version):
 def test_the_core_agrees_with_python_beside_costly_orders(seed, version):
     _, in_python = play(seed, 2_000, version)
     assert in_python < 2_000
+
+
+@pytest.mark.parametrize(("version", "few_pegs"), [(5, 1_000), (6, 12), (7, 1_000)])
+@pytest.mark.parametrize("seed", seeds(range(20, 26), in_ci=1))
+def test_the_core_agrees_with_python_beside_pegs_that_cross(monkeypatch, seed, version, few_pegs):
+    monkeypatch.setattr(work, "FEW_PEGS", few_pegs)
+    _, in_python = play(seed + 10 * version, 1_000, version, CrossingPegs)
+    assert in_python < 1_000
 
 
 @pytest.mark.parametrize("version", [6, 7])

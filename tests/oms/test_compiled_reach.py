@@ -10,6 +10,7 @@ from replicated_exchange.oms.commands import CommandKind as Kind
 from replicated_exchange.oms.events import EventKind
 from replicated_exchange.oms.state.price_protection_rules import SECOND_NS, ProtectionRules
 from replicated_exchange.oms.terms import Instruction, Terms
+from replicated_exchange.oms.trading.special.pegs import Pegs
 
 pytestmark = pytest.mark.skipif(not native.IS_COMPILED, reason=native.WHY_NOT)
 
@@ -184,6 +185,65 @@ def test_pegged_orders_that_are_objects_follow_in_the_core(terms):
     assert not market.in_python
     (peg,) = market.machine.compiled.state.listings["AAPL"].pegs
     assert peg.price == cents(100)
+
+
+MIDPOINT = {"kind": PEGGED, "peg": 3, "instructions": int(Instruction.ALL_OR_NONE)}
+
+
+@pytest.mark.parametrize(
+    ("sales", "group"),
+    [
+        ((5_000, 5_000), {}),
+        ((5_000, 6_000, 3_500), {}),
+        ((9_000,), {"self_trade_group": 1, "self_trade_action": 1}),
+        ((9_000,), {"self_trade_group": 1, "self_trade_action": 2}),
+    ],
+)
+def test_crossed_pegs_that_cannot_trade_leave_the_orders_of_others_in_the_core(sales, group):
+    market = CoreReach()
+    market.protect(500, 500)
+    for side, quantity in (*((SELL, each) for each in sales), (BUY, 9_000)):
+        assert market.order("A", side, quantity, **MIDPOINT, **group) == ["ACCEPTED"]
+    for side, price, tif in (BUY, 100, 0), (BUY, 100.01, FOK), (SELL, 100, IOC):
+        assert "CANCELED" not in market.order("B", side, 100, price, tif=tif)
+        assert not market.in_python
+    pegs = market.machine.compiled.state.listings["AAPL"].pegs
+    assert {each.price for each in pegs} == {cents(100.005)}
+    assert market.order("B", SELL, 9_000, 100) == ["ACCEPTED", "EXECUTED", "EXECUTED"]
+
+
+@pytest.mark.parametrize(
+    ("sales", "trades"), [((5_000, 4_000, 3_000), 2), ((3_000, 5_000, 4_000), 0)]
+)
+def test_the_priority_of_minimums_decides_whether_a_peg_trades_when_it_moves(sales, trades):
+    market = CoreReach()
+    for quantity in sales:
+        market.order("A", SELL, quantity, 100.01, min_qty=quantity)
+    market.order("B", BUY, 9_000, **MIDPOINT)
+    market.order("B", BUY, 100, 100.01)
+    assert market.order("B", BUY, 100, 100).count("EXECUTED") == 2 * trades
+    assert market.in_python == bool(trades)
+
+
+def test_shares_beyond_the_volatility_range_do_not_count_for_a_minimum_in_the_core():
+    market = CoreReach()
+    market.protect(0, 100)
+    market.order("A", SELL, 5_000, 102)
+    market.order("A", BUY, 5_000, 102, min_qty=5_000)
+    assert market.order("B", SELL, 4_800, 101.02) == ["ACCEPTED", "ADDED"]
+    assert not market.in_python
+    assert market.order("B", SELL, 4_800, 101.01).count("EXECUTED") == 6
+
+
+def test_the_core_moves_the_pegs_after_a_command_of_python(monkeypatch):
+    market, states = CoreReach(), []
+    for _ in range(10):
+        market.order("A", BUY, 100, kind=PEGGED, peg=1)
+    turn = Pegs._price_peg
+    monkeypatch.setattr(Pegs, "_price_peg", lambda *a: states.append(a[0].state) or turn(*a))
+    market.order("B", BUY, 100, 100, tif=GTD, expire_time_ns=2**62)
+    assert market.in_python
+    assert [each is market.machine.reference.state for each in states] == [True] * 10
 
 
 def test_a_large_minimum_across_the_market_leaves_the_core_only_to_trade():

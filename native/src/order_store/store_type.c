@@ -803,6 +803,16 @@ OF_SET(moving_pegs, 3)
     return pegs_that_may_move(store, store->books[number / 2], after, (uint32_t)bid, (uint32_t)ask);
 }
 
+OF_SET(move_pegs, 5)
+{
+    uint64_t after, bid, ask, most;
+    if (!as_number(args[0], UINT64_MAX, &after) || !as_number(args[1], UINT32_MAX, &bid) ||
+        !as_number(args[2], UINT32_MAX, &ask) || !as_number(args[4], UINT64_MAX, &most))
+        return NULL;
+    return move_some_pegs(store, store->books[number / 2], after, (uint32_t)bid, (uint32_t)ask,
+                          args[3] == Py_True, most);
+}
+
 OF_SET(member_count, 0)
 {
     return new_unsigned(set->count);
@@ -992,6 +1002,7 @@ PyTypeObject StoreType = {
         FAST(resting_parts), FAST(closed_parts), FAST(load_resting), FAST(load_closed),
         {"end_load", METHOD(end_load), METH_NOARGS, NULL},
         FAST(group_sizes), FAST(member_count_of), FAST(moving_pegs), FAST(add_reserves),
+        FAST(move_pegs),
         {0},
     },
 };

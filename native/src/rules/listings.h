@@ -103,3 +103,7 @@ bool protect_trade(PyObject *protection, int64_t now_ns, uint32_t price);
 /* OrderSet.may_move: a list of the first few (settle.c). */
 PyObject *pegs_that_may_move(Store *store, const Book *book, uint64_t after, uint32_t bid,
                              uint32_t ask);
+
+/* CompactOrderSet.move_some (settle.c). */
+PyObject *move_some_pegs(Store *store, const Book *book, uint64_t after, uint32_t bid, uint32_t ask,
+                         bool are_out, size_t most);

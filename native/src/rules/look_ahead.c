@@ -74,12 +74,18 @@ static Meeting would_take(Run *run, const Arrival *arrival)
     return MEETS_NOTHING;
 }
 
-/* Whether the order may come upon minimum-quantity orders without meeting them. A fill-or-kill
- * order would count each of them as work. */
-static bool passes_over(const Run *run, const Arrival *arrival)
+/* Whether the order is too small for all minimum-quantity orders within its limit. A fill-or-kill
+ * order that finds any shares counts each of them, which adds to `units`. */
+static bool passes_over(const Run *run, const Arrival *arrival, size_t *units)
 {
-    return !arrival->is_fill_or_kill &&
-           passes_over_minimums(&run->market, arrival->is_buy, arrival->limit, arrival->quantity);
+    Scan scan = scan_of(run->market.book, !arrival->is_buy, arrival->limit, false);
+    while (scan_next(&scan)) {
+        if (arrival->quantity >= least_qty_of(scan.order))
+            return false;
+        if (units && arrival->is_fill_or_kill)
+            *units += ORDER_UNITS / 2;
+    }
+    return !units || *units <= run->few_orders * ORDER_UNITS;
 }
 
 /* `with_minimum` is the best price of the minimum-quantity orders within the limit, or 0. */
@@ -102,7 +108,7 @@ static Meeting walk(Run *run, const Arrival *arrival, uint32_t with_minimum)
         }
         last_price = queue.price;
         if (with_minimum && !is_within(queue.price, arrival->is_buy, with_minimum)) {
-            if (!passes_over(run, arrival))
+            if (!passes_over(run, arrival, &units))
                 return MEETS_PYTHON;
             with_minimum = 0;
             may_be_plain = false;
@@ -130,7 +136,7 @@ static Meeting walk(Run *run, const Arrival *arrival, uint32_t with_minimum)
             break;
     }
     left -= reserves;
-    if (left > 0 && with_minimum && !passes_over(run, arrival))
+    if (left > 0 && with_minimum && !passes_over(run, arrival, &units))
         return MEETS_PYTHON;
     return prevents ? MEETS_OWN_GROUP : left > 0 ? MEETS_TOO_FEW : MEETS_ENOUGH;
 }
@@ -145,10 +151,10 @@ Meeting look_ahead(Run *run, const Arrival *arrival)
         with_minimum = 0;
     if (!ladder_is_within(&pools[false].sides[!is_buy], !is_buy, arrival->limit) &&
         !ladder_is_within(&pools[true].sides[!is_buy], !is_buy, arrival->limit))
-        return with_minimum && !passes_over(run, arrival) ? MEETS_PYTHON : MEETS_NOTHING;
+        return with_minimum && !passes_over(run, arrival, NULL) ? MEETS_PYTHON : MEETS_NOTHING;
     if (arrival->terms->instructions & POST_ONLY) {
         Meeting meeting =
-            with_minimum && !passes_over(run, arrival) ? MEETS_PYTHON : would_take(run, arrival);
+            with_minimum && !passes_over(run, arrival, NULL) ? MEETS_PYTHON : would_take(run, arrival);
         if (meeting != MEETS_NOTHING)
             return meeting;
     }

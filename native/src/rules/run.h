@@ -6,6 +6,7 @@
  *     look_ahead.c  which orders an incoming order would meet; it changes nothing
  *     matching.c    trades, self-trade prevention, icebergs, resting and closing
  *     minimums.c    whether an order with a minimum quantity could trade
+ *     peg_turns.c   whether a pegged order would trade at its new price
  *     settle.c      the end of a command: pegged orders and price protection
  *
  * Each handler first finds out, without changing anything, whether the command passes all checks
@@ -41,11 +42,20 @@ typedef struct {
     uint32_t after; /* its price after the round at hand */
 } Peg;
 
-/* The pegged orders of an instrument before they follow new best prices. */
+/* What the prices of pegged orders depend on. Arrays are by is_buy. */
+typedef struct {
+    uint32_t best[2]; /* displayed; 0 for none */
+    int64_t edges[2]; /* of the limit-up-limit-down band; 0 without one */
+    int64_t tick_size;
+} PegPrices;
+
+/* The pegged orders of an instrument before they follow new best prices. Arrays are by is_buy. */
 typedef struct {
     Peg *pegs, *end;
-    uint32_t hidden[2], best[2]; /* by is_buy: the best hidden prices afterwards, without and with
-                                    the minimum-quantity orders; `best` may be too good */
+    const PegPrices *prices;
+    uint32_t hidden[2], best[2]; /* the best hidden prices afterwards, without and with the
+                                    minimum-quantity orders; `best` may be too good */
+    uint32_t moving[2];          /* the best new prices of the orders that move */
     wide free_steps;             /* what is left of SpecialTrading._free_pegs */
 } PegRound;
 
@@ -73,6 +83,12 @@ typedef struct {
     Peg *pegs; /* room for a PegRound */
     size_t pegs_room;
 } Run;
+
+/* The name of a method, which `*kept` saves for the next call. */
+static inline PyObject *interned(PyObject **kept, const char *name)
+{
+    return *kept ? *kept : (*kept = allocated(PyUnicode_InternFromString(name)));
+}
 
 /* --- waiting.c -------------------------------------------------------------------------------- */
 
@@ -187,11 +203,38 @@ void close_order(Run *run, uint32_t slot);
 /* InstrumentBooks.minimum_quantity, borrowed. */
 PyObject *minimums_of(const Book *book);
 
-/* Whether an incoming order is too small for all minimum-quantity orders within its limit. */
-bool passes_over_minimums(const Market *market, bool is_buy, uint32_t limit, wide quantity);
+/* SpecialOrder.least_qty */
+wide least_qty_of(PyObject *order);
 
-/* Whether no minimum-quantity order can trade during and after a round, which may be empty. */
-bool minimums_stay(const Run *run, PegRound *round);
+/* The minimum-quantity orders of one side that would trade at a price, the oldest first. */
+typedef struct {
+    PyObject *orders;
+    Py_ssize_t place;
+    bool is_buy, skips_pegs;
+    uint32_t at_price;
+    PyObject *order; /* the one at hand */
+    uint32_t price;
+} Scan;
+
+Scan scan_of(const Book *book, bool is_buy, uint32_t at_price, bool skips_pegs);
+bool scan_next(Scan *scan);
+
+/* PriceProtection.free_range, with 0 for no `first` price. */
+typedef struct {
+    int64_t edges[2]; /* by the is_buy of the orders that they bound */
+    bool is_outdated; /* trades are due to leave the window, so the true range may be wider */
+} FreeRange;
+
+FreeRange free_range_of(const Run *run, uint32_t first);
+
+/* At least InstrumentBooks.reach, for an order whose first trade is at `first` or better. */
+uint32_t reach_of(const Run *run, bool is_buy, uint32_t limit, uint32_t first);
+
+/* Whether no minimum-quantity order can trade after a round, which may be empty. */
+bool minimums_stay(const Run *run, const PegRound *round);
+
+/* SpecialOrder.self_trade_group, as a new reference. */
+PyObject *group_of(const Store *store, uint32_t slot);
 
 /* SelfTradeGroups.count, for an order that comes to rest (1) or leaves (-1). */
 void count_known_group(const Run *run, uint32_t slot, int change);
@@ -205,10 +248,18 @@ static inline void count_group(const Run *run, uint32_t slot, int change)
 /* MinimumQuantityOrders.forget_offers: the core does not keep those sums up to date. */
 void forget_offers(const Book *book);
 
+/* --- peg_turns.c ------------------------------------------------------------------------------ */
+
+/* Whether the turn of each moving order only lets it rest, and costs no units. */
+bool turns_are_idle(const Run *run, PegRound *round);
+
 /* --- settle.c --------------------------------------------------------------------------------- */
 
 /* Whether oms.trading.holds.hold_for_turn has nothing to do for a pegged order at this price. */
 bool peg_is_covered(const Store *store, const Peg *peg, int64_t price);
+
+/* Whether a resting order is a pegged one that this round moves. */
+bool moves_in(Store *store, const PegRound *round, uint32_t slot);
 
 /* SpecialTrading.settle, as far as no other order takes a turn in which it could trade. */
 Outcome settle_special(Run *run);

@@ -3,13 +3,6 @@
 #include "margin.h"
 #include "run.h"
 
-/* What the prices of pegged orders depend on. Arrays are by is_buy. */
-typedef struct {
-    uint32_t best[2]; /* displayed; 0 for none */
-    int64_t edges[2]; /* of the limit-up-limit-down band; 0 without one */
-    int64_t tick_size;
-} PegPrices;
-
 static int64_t less_eager(int64_t price, bool is_buy, int64_t bound)
 {
     return is_buy ? Py_MIN(price, bound) : Py_MAX(price, bound);
@@ -64,6 +57,13 @@ static int64_t price_of_peg(const Peg *peg, const PegPrices *prices)
     return Py_MAX(price, 0);
 }
 
+bool moves_in(Store *store, const PegRound *round, uint32_t slot)
+{
+    Peg peg;
+    return record_at(store, slot)->flags & IN_PEGS && read_peg(store, slot, &peg) &&
+           peg.price != price_of_peg(&peg, round->prices);
+}
+
 /* The best price of the hidden orders that are not pegged, or 0. */
 static uint32_t best_unpegged(const Store *store, const Book *book, bool is_buy)
 {
@@ -97,19 +97,26 @@ bool peg_is_covered(const Store *store, const Peg *peg, int64_t price)
            fits;
 }
 
+/* The checks at the start of the turn in which an order returns at its new price. */
+static bool may_return(const Run *run, const Peg *peg)
+{
+    bool fits = true;
+    if (!peg_is_covered(run->store, peg, peg->after))
+        return false;
+    return !peg->has_minimum ||
+           NUMBER(peg->object, Order, side) != SELL_SHORT || /* SpecialTrading._is_barred */
+           NUMBER(run->market.book->object, Listing, short_sale_days) == 0;
+}
+
 /* The checks of one order that gets another price. It leaves the book, and it returns. */
 static bool may_move(const Run *run, PegRound *round, const Peg *peg)
 {
-    bool fits = true;
-    const Market *market = &run->market;
-    if ((round->free_steps -= 2) < 0 || !peg_is_covered(run->store, peg, peg->after))
+    if ((round->free_steps -= 2) < 0)
         return false;
     if (peg->after == 0) /* its self-trade group may have kept another order from trading */
-        return market->groups == NULL;
-    if (!peg->has_minimum)
-        return passes_over_minimums(market, peg->is_buy, peg->after, peg->leaves_qty);
-    return NUMBER(peg->object, Order, side) != SELL_SHORT || /* SpecialTrading._is_barred */
-           NUMBER(market->book->object, Listing, short_sale_days) == 0;
+        return run->market.groups == NULL;
+    round->moving[peg->is_buy] = better_of(round->moving[peg->is_buy], peg->after, peg->is_buy);
+    return may_return(run, peg);
 }
 
 /* Read all pegged orders with their new prices. Returns whether they are covered, few of them move,
@@ -119,7 +126,7 @@ static bool plan_round(Run *run, const PegPrices *prices, PegRound *round)
     Store *store = run->store;
     const Market *market = &run->market;
     RESERVE(run->pegs, run->pegs_room, market->book->sets[PEG_SET].count);
-    *round = (PegRound){.pegs = run->pegs, .end = run->pegs, .free_steps = 2 * run->few_pegs};
+    *round = (PegRound){.pegs = run->pegs, .end = run->pegs, .prices = prices, .free_steps = 2 * run->few_pegs};
     for (int is_buy = 0; is_buy < 2; is_buy++) {
         round->hidden[is_buy] = best_unpegged(store, market->book, is_buy);
         round->best[is_buy] =
@@ -139,7 +146,7 @@ static bool plan_round(Run *run, const PegPrices *prices, PegRound *round)
         if (!peg->has_minimum)
             round->hidden[is_buy] = better_of(round->hidden[is_buy], peg->after, is_buy);
     }
-    return !are_crossed(round->hidden[true], round->hidden[false]) && minimums_stay(run, round);
+    return !are_crossed(round->hidden[true], round->hidden[false]) && turns_are_idle(run, round) && minimums_stay(run, round);
 }
 
 /* Give a pegged order its new price. False: Python has raised. */
@@ -150,11 +157,15 @@ static bool move_peg(Run *run, const Peg *peg)
     const Book *book = run->market.book;
     Record *order = record_at(store, peg->slot);
     PyObject *parked = FIELD(book->object, Listing, pegs);
-    if (peg->price == 0)
-        count_group(run, peg->slot, 1);
-    if (peg->has_minimum)
-        return returned(
-            PyObject_CallMethod(minimums_of(book), "move", "OIO", peg->object, price, parked));
+    if (peg->price == 0 || price == 0)
+        count_group(run, peg->slot, price ? 1 : -1);
+    if (peg->has_minimum) {
+        static PyObject *move;
+        PyObject *args[] = {minimums_of(book), peg->object, new_unsigned(price), parked};
+        bool ok = returned(PyObject_VectorcallMethod(interned(&move, "move"), args, Py_ARRAY_LENGTH(args), NULL));
+        Py_DECREF(args[2]);
+        return ok;
+    }
     if (order->flags & BOOKED)
         remove_from_book(store, peg->slot, (uint32_t)peg->leaves_qty);
     if (price)
@@ -166,6 +177,56 @@ static bool move_peg(Run *run, const Peg *peg)
         SET_OBJECT(peg->object, Order, level, price ? (PyObject *)store : parked);
     }
     return true;
+}
+
+/* If the pegged orders with a minimum of one side are a whole level, and keep their sequence at one
+ * new price, let the level move: each order alone would cost a call. -1: Python has raised. */
+static int move_level(const PegRound *round, bool is_buy)
+{
+    static PyObject *move_to;
+    const Peg *last = NULL;
+    for (const Peg *peg = round->pegs; peg != round->end; peg++) {
+        if (!peg->has_minimum || peg->is_buy != is_buy)
+            continue;
+        if (!peg->price || !peg->after || peg->after == peg->price ||
+            (last && last->after != peg->after) ||
+            FIELD(peg->object, Order, _prev) != (last ? last->object : Py_None))
+            return false;
+        last = peg;
+    }
+    if (last == NULL || FIELD(last->object, Order, _next) != Py_None)
+        return false;
+    PyObject *price = new_unsigned(last->after);
+    PyObject *result = PyObject_CallMethodOneArg(FIELD(last->object, Order, level),
+                                                 interned(&move_to, "move_to"), price);
+    Py_DECREF(price);
+    bool has_moved = result == Py_True;
+    return returned(result) ? has_moved : -1;
+}
+
+/* What is left of MinimumQuantityOrders.move after `move_level`. False: Python has raised. */
+static bool follow_level(const Run *run, const Peg *peg)
+{
+    PyObject *orders = FIELD(minimums_of(run->market.book), OrderPool, _orders);
+    PyObject *number = FIELD(peg->object, Order, order_reference_number);
+    SET_NUMBER(peg->object, Order, price, peg->after);
+    return PyDict_DelItem(orders, number) == 0 && PyDict_SetItem(orders, number, peg->object) == 0;
+}
+
+/* False: Python has raised. */
+static bool move_pegs(Run *run, const PegRound *round)
+{
+    int with_level[2] = {false, false};
+    for (int is_buy = 0; is_buy < 2; is_buy++)
+        if (run->market.with_minimum[is_buy] && (with_level[is_buy] = move_level(round, is_buy)) < 0)
+            return false;
+    bool ok = true;
+    for (const Peg *peg = round->pegs; ok && peg != round->end; peg++)
+        if (peg->has_minimum && with_level[peg->is_buy])
+            ok = follow_level(run, peg);
+        else if (peg->after != peg->price)
+            ok = move_peg(run, peg);
+    return ok;
 }
 
 static PyObject *price_or_none(uint32_t price)
@@ -189,7 +250,7 @@ static PegPrices peg_prices_of(PyObject *listing, uint32_t bid, uint32_t ask, bo
 PyObject *pegs_that_may_move(Store *store, const Book *book, uint64_t after, uint32_t bid,
                              uint32_t ask)
 {
-    enum { TOGETHER = 64 };
+    enum { TOGETHER = 8 };
     bool fits = true, knows_prices = true;
     PegPrices prices = peg_prices_of(book->object, bid, ask, &knows_prices);
     PyObject *orders = allocated(PyList_New(0));
@@ -210,6 +271,55 @@ PyObject *pegs_that_may_move(Store *store, const Book *book, uint64_t after, uin
         give_to_list(orders, order);
     }
     return orders;
+}
+
+/* Whether an order that is out of the book only rests at its new price. */
+static bool returns_alone(const Run *run, const Peg *peg)
+{
+    const Pool *pools = run->market.book->pools;
+    bool other = !peg->is_buy;
+    uint32_t best =
+        better_of(best_price_of(&pools[false], other), best_price_of(&pools[true], other), other);
+    best = better_of(best, run->market.with_minimum[other], other);
+    if (peg->has_minimum && run->market.with_minimum[other] && run->market.protection)
+        return false; /* its look at the free range may drop old trades from the window */
+    return peg->price == 0 && !(best && is_within(best, peg->is_buy, peg->after)) &&
+           may_return(run, peg);
+}
+
+PyObject *move_some_pegs(Store *store, const Book *book, uint64_t after, uint32_t bid, uint32_t ask,
+                         bool are_out, size_t most)
+{
+    bool fits = true;
+    Run run = {.store = store};
+    PegPrices prices = peg_prices_of(book->object, bid, ask, &fits);
+    if (!read_market(book, &run.market) || run.market.is_plain || has_away_prices(&run.market))
+        most = 0;
+    size_t moved = 0;
+    for (uint32_t slot = book->sets[PEG_SET].first; slot != NO_SLOT && fits && moved < most;
+         slot = links_at(store, slot, PEG_SET)->after) {
+        const Record *record = record_at(store, slot);
+        wide number = NUMBER_OF_ORDER(record, reference_of(store, record), order_reference_number);
+        Peg peg;
+        if (number <= after)
+            continue;
+        if (!read_peg(store, slot, &peg))
+            break;
+        int64_t price = price_of_peg(&peg, &prices);
+        if (price == peg.price)
+            continue;
+        peg.after = are_out ? (uint32_t)price : 0;
+        if (price >= UINT32_MAX || (are_out && !returns_alone(&run, &peg)))
+            break;
+        if (peg.after != peg.price && !move_peg(&run, &peg))
+            return NULL;
+        uint32_t *with_minimum = &run.market.with_minimum[peg.is_buy];
+        if (peg.has_minimum)
+            *with_minimum = better_of(*with_minimum, peg.after, peg.is_buy);
+        after = (uint64_t)number;
+        moved++;
+    }
+    return Py_BuildValue("nK", (Py_ssize_t)moved, (unsigned long long)after);
 }
 
 /* Whether InstrumentBooks.find_waiting finds no minimum-quantity order. */
@@ -235,9 +345,8 @@ static Outcome reprice_pegs(Run *run)
     PegRound round;
     if (!fits || !plan_round(run, &prices, &round))
         return UNSETTLED;
-    for (const Peg *peg = round.pegs; peg != round.end; peg++)
-        if (peg->after != peg->price && !move_peg(run, peg))
-            return RAISED;
+    if (!move_pegs(run, &round))
+        return RAISED;
     pegged_to = allocated(PyTuple_New(2));
     PyTuple_SET_ITEM(pegged_to, 0, price_or_none(bid));
     PyTuple_SET_ITEM(pegged_to, 1, price_or_none(ask));

@@ -5,6 +5,7 @@ from __future__ import annotations
 from itertools import islice
 from typing import Final
 
+from replicated_exchange.oms.state.compact_books import CompactOrderSet
 from replicated_exchange.oms.state.order_state import SpecialOrder
 from replicated_exchange.oms.state.trading_state import TRADING
 from replicated_exchange.oms.state.work_progress import BestPrices, PegRound
@@ -15,6 +16,7 @@ from replicated_exchange.oms.trading.special.units import PEG_UNITS
 from replicated_exchange.oms.trading.turn_rules import price_of_peg
 
 _PEGS_TOGETHER: Final = 64
+_PEGS_BESIDE_THE_CORE: Final = 4
 
 
 class Pegs(Turns):
@@ -48,7 +50,8 @@ class Pegs(Turns):
         """Move some pegged orders. Return False if there is no room for that. If one of them halts
         the instrument, the others stay without a price."""
         listing, progress = self.listing, self._progress
-        orders = self._moving_pegs(pegs, _PEGS_TOGETHER)
+        most = _PEGS_BESIDE_THE_CORE if self._move_in_core(pegs) else _PEGS_TOGETHER
+        orders = self._moving_pegs(pegs, most)
         if not orders:
             progress.peg_round = None if pegs.are_out else PegRound(pegs.best, are_out=True)
         for order in orders:
@@ -67,6 +70,19 @@ class Pegs(Turns):
             is_interrupted = progress.turn or progress.price_to_trigger or listing.in_turn
             if is_interrupted or listing.trading_state != TRADING:
                 break
+        return True
+
+    def _move_in_core(self, pegs: PegRound) -> bool:
+        """Let the compiled core take the next steps that concern no other order, for the same
+        units. Return whether it may take further ones."""
+        orders = self.listing.pegs
+        if not isinstance(orders, CompactOrderSet) or self._room <= 0 or self.listing.is_routing:
+            return False
+        if moved := orders.move_some(pegs, self._free_pegs - (-self._room // PEG_UNITS)):
+            free = min(moved, self._free_pegs)
+            self._free_pegs -= free
+            self._room -= PEG_UNITS * (moved - free)
+            self.books.forget_searches()
         return True
 
     def _price_peg(self, order: SpecialOrder, best: BestPrices) -> None:
