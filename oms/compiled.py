@@ -41,10 +41,17 @@ _ASKED: Final = itemgetter(
 def core_bounds(state: ExchangeState) -> tuple[int, ...]:
     """The limits and rules that the core follows (`read_bounds` in native/src/rules/batch.c)."""
     rules = state.rules
-    few = work.FEW_ORDERS, few_pegs(state), work.FEW_EVENTS
-    most_waiting = waiting_commands.WAITING_MAX if rules.drains_lines else 0
-    switches = rules.sweeps_plain_orders, rules.moves_many_pegs, rules.marks_follow_the_market
-    return sessions.CLOSED_ORDERS_KEPT, *few, most_waiting, *switches, rules.quotes_move_marks
+    return (
+        sessions.CLOSED_ORDERS_KEPT,
+        work.FEW_ORDERS,
+        few_pegs(state),
+        work.FEW_EVENTS,
+        waiting_commands.WAITING_MAX if rules.drains_lines else 0,
+        rules.sweeps_plain_orders,
+        rules.moves_many_pegs,
+        rules.marks_follow_the_market,
+        rules.quotes_move_marks,
+    )
 
 
 def few_pegs(state: ExchangeState) -> int:

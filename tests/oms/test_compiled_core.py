@@ -201,6 +201,19 @@ def test_a_pool_of_hidden_orders_finds_prices_and_numbers_as_the_reference_does(
         assert pool.with_number(99) is None
 
 
+@pytest.mark.slow
+def test_names_stay_known_while_their_index_splits_and_are_freed_in_steps():
+    """At this size some shards have split twice, and the others once."""
+    machine = ExchangeStateMachine()
+    machine.apply((30, (("AAPL", 1, 100, 1, 100, 1_000, 1),), (("A", "", 1, 1),), (("S", "A"),)), 1)
+    store, names = machine.state.store, [f"{number:030}" for number in range(196_000)]
+    assert all(store.use_name(0, name) for name in names)
+    assert not any(store.use_name(0, name) for name in names)
+    store.next_day(0)
+    assert 4 < len(list(iter(store.free_some_names, False))) < 12
+    assert store.use_name(0, names[0])
+
+
 def test_a_state_that_nobody_needs_is_freed():
     class Marked(dict):
         pass

@@ -59,7 +59,7 @@ class CostlyCommands(MixedCommands):
 
 
 class CrossingPegs(MixedCommands):
-    """Many hidden orders cross inside a wide spread, and sizes and groups keep most from trading."""
+    """Hidden orders cross inside a wide spread, and sizes and groups keep most from trading."""
 
     def __init__(self, seed):
         super().__init__(seed)

@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+from unittest.mock import create_autospec
+
 import pytest
 from support.driver import Check, Driver
 
 from replicated_exchange import native
+from replicated_exchange.matching.minimum_quantity_orders import MinimumQuantityOrders
 from replicated_exchange.oms.commands import CommandKind as Kind
 from replicated_exchange.oms.events import EventKind
 from replicated_exchange.oms.state.price_protection_rules import SECOND_NS, ProtectionRules
@@ -233,6 +236,19 @@ def test_shares_beyond_the_volatility_range_do_not_count_for_a_minimum_in_the_co
     assert market.order("B", SELL, 4_800, 101.02) == ["ACCEPTED", "ADDED"]
     assert not market.in_python
     assert market.order("B", SELL, 4_800, 101.01).count("EXECUTED") == 6
+
+
+def test_a_level_of_pegs_with_a_minimum_moves_as_one(monkeypatch):
+    market, move = CoreReach(), MinimumQuantityOrders.move
+    single = create_autospec(move, side_effect=move)
+    monkeypatch.setattr(MinimumQuantityOrders, "move", single)
+    for limit in (0, 100.01, 0):
+        market.order("A", BUY, 5_000, limit, **MIDPOINT)
+    market.order("B", SELL, 100, 100.05)
+    market.order("B", BUY, 100, 100.01)
+    assert (market.in_python, single.call_count) == (False, 0)
+    market.order("B", BUY, 100, 100.02)
+    assert (market.in_python, single.call_count) == (False, 3), "one stops at its limit"
 
 
 def test_the_core_moves_the_pegs_after_a_command_of_python(monkeypatch):

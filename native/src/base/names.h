@@ -1,8 +1,8 @@
 /* A set of texts in the order of first use, each with a 32-bit target. Nothing is ever removed.
  *
  * Entries stand one behind the other in `words`: the target, the size, the text. The number of an
- * entry is the place of its first word. The index is divided into shards that grow one by one, so
- * no name has to wait while ten million others are moved. */
+ * entry is the place of its first word. The index is divided into shards, which grow to a few
+ * thousand names and then split, so no name has to wait while ten million others are moved. */
 #pragma once
 
 #include "common.h"
@@ -21,12 +21,16 @@ typedef struct {
 
 typedef struct {
     Bucket *buckets;
-    uint32_t mask, count;
+    uint16_t mask, count;
+    uint8_t splits; /* its names share the first SHARD_BITS + splits bits of their hashes */
 } Shard;
 
 /* All zeros is an empty set. */
 typedef struct {
+    /* By the first SHARD_BITS + splits bits of a hash. A shard that has split less often has
+     * several places in a row, of which the first has its `count`. */
     Shard *shards;
+    int splits;
     uint32_t *words;
     size_t end, room; /* the entries end at `end`, unless that is 0 */
     size_t count;
@@ -75,10 +79,22 @@ static inline size_t entry_after(const Names *names, size_t entry)
     return entry + words_of_entry(name_of(names, (uint32_t)entry).size);
 }
 
+/* The bits of a hash that its bucket keeps. The first ones split shards, the last give its place.
+ */
+static inline uint32_t kept_bits(uint64_t hash)
+{
+    return (uint32_t)(hash >> (32 - SHARD_BITS));
+}
+
+static inline size_t shard_place(const Names *names, uint64_t hash)
+{
+    return hash >> (64 - SHARD_BITS - names->splits);
+}
+
 /* NULL while the shard has no name. */
 static inline const Shard *shard_of(const Names *names, uint64_t hash)
 {
-    const Shard *shard = names->shards ? &names->shards[hash >> (64 - SHARD_BITS)] : NULL;
+    const Shard *shard = names->shards ? &names->shards[shard_place(names, hash)] : NULL;
     return shard && shard->buckets ? shard : NULL;
 }
 
@@ -87,10 +103,10 @@ static inline uint32_t names_find(const Names *names, Text name, uint64_t hash)
     const Shard *shard = shard_of(names, hash);
     if (shard == NULL)
         return NO_ENTRY;
-    for (uint32_t place = (uint32_t)hash;; place++) {
+    for (uint32_t place = kept_bits(hash);; place++) {
         Bucket bucket = shard->buckets[place & shard->mask];
         if (bucket.entry == NO_ENTRY ||
-            (bucket.hash == (uint32_t)hash && texts_equal(name_of(names, bucket.entry), name)))
+            (bucket.hash == kept_bits(hash) && texts_equal(name_of(names, bucket.entry), name)))
             return bucket.entry;
     }
 }
@@ -101,9 +117,9 @@ static inline uint32_t names_guess(const Names *names, uint64_t hash)
     const Shard *shard = shard_of(names, hash);
     if (shard == NULL)
         return NO_ENTRY;
-    for (uint32_t place = (uint32_t)hash;; place++) {
+    for (uint32_t place = kept_bits(hash);; place++) {
         Bucket bucket = shard->buckets[place & shard->mask];
-        if (bucket.entry == NO_ENTRY || bucket.hash == (uint32_t)hash)
+        if (bucket.entry == NO_ENTRY || bucket.hash == kept_bits(hash))
             return bucket.entry;
     }
 }
@@ -112,8 +128,8 @@ static inline void names_prefetch(const Names *names, uint64_t hash)
 {
     const Shard *shard = shard_of(names, hash);
     if (shard) {
-        prefetch(&shard->buckets[(uint32_t)hash & shard->mask]);
-        prefetch(&shard->buckets[((uint32_t)hash + PROBES_FETCHED) & shard->mask]);
+        prefetch(&shard->buckets[kept_bits(hash) & shard->mask]);
+        prefetch(&shard->buckets[(kept_bits(hash) + PROBES_FETCHED) & shard->mask]);
     }
 }
 

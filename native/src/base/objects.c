@@ -66,6 +66,17 @@ PyObject *learn_classes(PyObject *Py_UNUSED(module), PyObject *args)
 
 __attribute__((noinline)) int64_t large_number_of(PyObject *number, bool *overflows)
 {
+#if PY_VERSION_HEX < 0x030c0000 && PyLong_SHIFT == 30
+    /* Times, limits that are not set, and negative sums. */
+    const digit *digits = ((PyLongObject *)number)->ob_digit;
+    Py_ssize_t size = PyLong_CheckExact(number) ? Py_SIZE(number) : 0, count = Py_ABS(size);
+    if (count == 2 || (count == 3 && digits[2] < 8)) {
+        int64_t sum =
+            (count == 3 ? (int64_t)digits[2] << 60 : 0) | (int64_t)digits[1] << 30 | digits[0];
+        *overflows = false;
+        return size < 0 ? -sum : sum;
+    }
+#endif
     int overflow = 1;
     long long value = PyLong_Check(number) ? PyLong_AsLongLongAndOverflow(number, &overflow) : 0;
     *overflows = overflow != 0;

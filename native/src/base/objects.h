@@ -177,14 +177,16 @@ typedef __int128 wide;
 /* The value of an int that is small enough to be read without a call. */
 static inline __attribute__((always_inline)) bool read_small(PyObject *number, int64_t *value)
 {
-    if (!PyLong_CheckExact(number))
+    if (unlikely(!PyLong_CheckExact(number)))
         return false;
 #if PY_VERSION_HEX < 0x030c0000
     const digit *digits = ((PyLongObject *)number)->ob_digit;
-    Py_ssize_t size = Py_SIZE(number), count = Py_ABS(size);
-    int64_t high = count == 2 ? (int64_t)digits[1] << PyLong_SHIFT : 0;
-    *value = size < 0 ? -(high | digits[0]) : size ? high | digits[0] : 0;
-    return count <= 2;
+    size_t size = (size_t)Py_SIZE(number);
+    if (size == 2)
+        *value = (int64_t)digits[1] << PyLong_SHIFT | digits[0];
+    else /* Python 3.11 gives 0 a digit, too */
+        *value = (int64_t)size * digits[0];
+    return size + 1 <= 3;
 #else
     if (!PyUnstable_Long_IsCompact((PyLongObject *)number))
         return false;
@@ -224,9 +226,9 @@ static inline void set_number(PyObject **field, wide value)
 {
 #if PY_VERSION_HEX < 0x030c0000
     PyObject *number = *field;
-    wide size = value < 0 ? -value : value;
+    uint64_t size = value < 0 ? -(uint64_t)value : (uint64_t)value;
     Py_ssize_t count = size >> PyLong_SHIFT ? 2 : 1;
-    if (number && Py_REFCNT(number) == 1 && PyLong_CheckExact(number) &&
+    if (number && Py_REFCNT(number) == 1 && PyLong_CheckExact(number) && value == (int64_t)value &&
         size > LARGEST_SHARED_INT && size >> 2 * PyLong_SHIFT == 0 &&
         count <= Py_ABS(Py_SIZE(number))) {
         digit *digits = ((PyLongObject *)number)->ob_digit;

@@ -242,6 +242,13 @@ bool position_hold(PyObject *position, bool is_buy, int64_t quantity, int64_t va
     return is_below_alert || touch(account);
 }
 
+/* The bytes that a bytearray has from its start on, with the one for the final 0. */
+static Py_ssize_t room_of(PyObject *bytes)
+{
+    const PyByteArrayObject *array = (PyByteArrayObject *)bytes;
+    return array->ob_alloc ? array->ob_alloc - (array->ob_start - array->ob_bytes) : 0;
+}
+
 /* oms.accounts.cost.note_change */
 static bool note_change(PyObject *position, const int64_t row[HISTORY_FIELDS])
 {
@@ -256,8 +263,11 @@ static bool note_change(PyObject *position, const int64_t row[HISTORY_FIELDS])
         size -= KEPT_SIZE;
         memmove(rows, rows + KEPT_SIZE, (size_t)size);
     }
-    if (PyByteArray_Resize(*history, size + ROW_SIZE) < 0)
+    /* The memory doubles and stays. A bytearray alone would be copied after each eighth. */
+    if (size + ROW_SIZE >= room_of(*history) &&
+        PyByteArray_Resize(*history, Py_MAX(size + ROW_SIZE, Py_MIN(2 * size, 2 * KEPT_SIZE))) < 0)
         return false;
+    Py_SET_SIZE(*history, size + ROW_SIZE);
     uint64_t fields[HISTORY_FIELDS];
     for (int i = 0; i < HISTORY_FIELDS; i++)
         fields[i] = PY_LITTLE_ENDIAN ? (uint64_t)row[i] : __builtin_bswap64((uint64_t)row[i]);

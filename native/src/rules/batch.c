@@ -32,14 +32,13 @@ static bool remember_traded(Run *run)
     wide count = NUMBER(trades, Trades, _count), most = NUMBER(trades, Trades, _events_kept);
     for (Py_ssize_t i = 0; i < PyList_GET_SIZE(run->traded); i++)
         count += number_of(PyTuple_GET_ITEM(PyList_GET_ITEM(run->traded, i), 1), &fits);
-    PyObject *popleft = PyObject_GetAttrString(made, "popleft");
-    bool ok = popleft && returned(PySequence_InPlaceConcat(made, run->traded));
+    static PyObject *popleft;
+    bool ok = returned(PySequence_InPlaceConcat(made, run->traded));
     while (ok && count > most && PyObject_Length(made) > 1) {
-        PyObject *oldest = PyObject_CallNoArgs(popleft);
+        PyObject *oldest = PyObject_CallMethodNoArgs(made, interned(&popleft, "popleft"));
         count -= oldest ? number_of(PyTuple_GET_ITEM(oldest, 1), &fits) : 0;
         ok = returned(oldest);
     }
-    Py_XDECREF(popleft);
     SET_NUMBER(trades, Trades, _count, count);
     return ok && PyList_SetSlice(run->traded, 0, PY_SSIZE_T_MAX, NULL) == 0;
 }

@@ -153,8 +153,9 @@ Meeting look_ahead(Run *run, const Arrival *arrival)
         !ladder_is_within(&pools[true].sides[!is_buy], !is_buy, arrival->limit))
         return with_minimum && !passes_over(run, arrival, NULL) ? MEETS_PYTHON : MEETS_NOTHING;
     if (arrival->terms->instructions & POST_ONLY) {
-        Meeting meeting =
-            with_minimum && !passes_over(run, arrival, NULL) ? MEETS_PYTHON : would_take(run, arrival);
+        Meeting meeting = with_minimum && !passes_over(run, arrival, NULL)
+                              ? MEETS_PYTHON
+                              : would_take(run, arrival);
         if (meeting != MEETS_NOTHING)
             return meeting;
     }

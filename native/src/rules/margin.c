@@ -16,7 +16,7 @@ static wide smaller(wide one, wide other)
 /* A position in numbers whose products fit 128 bits. */
 typedef struct {
     PyObject *object, *rates;
-    wide quantity, mark, low, high;
+    int64_t quantity, mark, low, high;
     bool fits;
 } Weighed;
 
@@ -30,10 +30,10 @@ static inline __attribute__((always_inline)) Weighed weighed(PyObject *position)
     bool fits = true;
     Weighed it = {position,
                   FIELD(position, Position, rates),
-                  NUMBER(position, Position, quantity),
-                  NUMBER(position, Position, mark),
-                  NUMBER(position, Position, low),
-                  NUMBER(position, Position, high),
+                  (int64_t)NUMBER(position, Position, quantity),
+                  (int64_t)NUMBER(position, Position, mark),
+                  (int64_t)NUMBER(position, Position, low),
+                  (int64_t)NUMBER(position, Position, high),
                   false};
     it.fits = fits && is_count(it.quantity) && it.low >= 0 && it.high <= UINT32_MAX;
     if (!it.fits)
@@ -42,27 +42,29 @@ static inline __attribute__((always_inline)) Weighed weighed(PyObject *position)
 }
 
 /* Commands keep rates below 2**20, and the minimums per share below 2**32. */
-static wide part_of(wide value, wide rate_bps)
+static inline wide part_of(wide value, int64_t rate_bps)
 {
     return floor_divide(value * rate_bps + BASIS_POINTS - 1, BASIS_POINTS);
 }
 
 /* Rates._of_short */
-static wide of_short(Weighed *it, wide shares, wide value, wide rate_bps)
+static inline wide of_short(Weighed *it, int64_t shares, wide value, int64_t rate_bps)
 {
     bool fits = true;
-    wide least = smaller(larger(value, shares * NUMBER(it->rates, Rates, low_price_minimum)),
-                         shares * NUMBER(it->rates, Rates, short_minimum));
+    wide margin = part_of(value, rate_bps),
+         least = shares * NUMBER(it->rates, Rates, short_minimum);
+    if (margin < least)
+        least = smaller(larger(value, shares * NUMBER(it->rates, Rates, low_price_minimum)), least);
     it->fits &= fits;
-    return larger(part_of(value, rate_bps), least);
+    return larger(margin, least);
 }
 
 /* Position.loss_per_share */
 static wide loss_per_share(const Weighed *it, int64_t worst_price)
 {
-    if (worst_price > 0)
-        return larger(worst_price - it->low, 0);
-    return larger(it->high - (worst_price ? -worst_price : it->mark), 0);
+    int64_t loss = worst_price > 0 ? worst_price - it->low
+                                   : it->high - (worst_price ? -worst_price : it->mark);
+    return Py_MAX(loss, 0);
 }
 
 typedef struct {
@@ -75,31 +77,32 @@ static bool lends_at_marks(PyObject *position)
 }
 
 /* Position.outcome */
-static inline __attribute__((always_inline)) Weight outcome(Weighed *it, bool is_buy, wide shares,
+static inline __attribute__((always_inline)) Weight outcome(Weighed *it, bool is_buy, wide open,
                                                             wide value, wide loss)
 {
     bool fits = true;
     PyObject *position = it->object;
-    shares += is_buy ? NUMBER(position, Position, open_buy) : NUMBER(position, Position, open_sell);
+    open += is_buy ? NUMBER(position, Position, open_buy) : NUMBER(position, Position, open_sell);
     value += is_buy ? NUMBER(position, Position, open_buy_value)
                     : NUMBER(position, Position, open_sell_value);
     loss += is_buy ? NUMBER(position, Position, buy_loss) : NUMBER(position, Position, sell_loss);
-    wide rate_bps = is_buy ? NUMBER(it->rates, Rates, initial_long_bps)
-                           : NUMBER(it->rates, Rates, initial_short_bps);
-    if (!fits || !is_count(shares)) {
+    int64_t rate_bps = is_buy ? NUMBER(it->rates, Rates, initial_long_bps)
+                              : NUMBER(it->rates, Rates, initial_short_bps);
+    if (!fits || !is_count(open)) {
         it->fits = false;
         return (Weight){0, 0};
     }
-    wide held = is_buy ? it->quantity : -it->quantity, after = held + shares;
-    if (held < 0)
-        loss = larger(loss - smaller(shares, -held) * (it->high - it->low), 0);
+    int64_t shares = (int64_t)open, held = is_buy ? it->quantity : -it->quantity;
+    int64_t after = held + shares;
+    if (held < 0 && loss)
+        loss = larger(loss - (wide)Py_MIN(shares, -held) * (it->high - it->low), 0);
     if (after <= 0)
         return (Weight){0, loss && lends_at_marks(position) ? 0 : loss};
-    wide above = value - shares * it->mark;
+    wide above = value - (wide)shares * it->mark;
     if (above < 0 && !(is_buy && lends_at_marks(position)))
         above = 0;
     wide exposure =
-        after * it->mark + (held < 0 && above ? floor_divide(above * after, shares) : above);
+        (wide)after * it->mark + (held < 0 && above ? floor_divide(above * after, shares) : above);
     if (is_buy)
         return (Weight){exposure, part_of(exposure, rate_bps) + loss};
     wide least = after * NUMBER(position, Position, least_owed); /* 0 or `high`, so it fits */

@@ -76,16 +76,50 @@ static Subject subject_of(const Store *store, const Command *command, uint32_t s
     return (Subject){store->books[order->book], order->flags & BOOKED_AS_BID, NULL};
 }
 
+/* What `read_market` and `settle_special` read in an instrument that is not plain. */
+static void prefetch_special(PyObject *listing, int step)
+{
+    PyObject *protection = FIELD(listing, Listing, protection);
+    PyObject *books = FIELD(listing, Listing, books),
+             *pegged_to = FIELD(listing, Listing, pegged_to);
+    PyObject **with_minimum = &FIELD(FIELD(listing, Listing, minimum_quantity), OrderSet, _orders);
+    PyObject **collected = &FIELD(FIELD(listing, Listing, collected), OrderPool, _orders);
+    if (step == 1) {
+        prefetch(&FIELD(books, InstrumentBooks, groups));
+        prefetch(with_minimum);
+        prefetch(collected);
+        prefetch(pegged_to);
+        prefetch(FIELD(listing, Listing, band_high));
+        prefetch(FIELD(listing, Listing, band_low));
+        if (protection != Py_None) {
+            prefetch(&FIELD(protection, PriceProtection, luld_bps));
+            prefetch(&FIELD(protection, PriceProtection, _first_row_leaves_ns));
+        }
+        return;
+    }
+    prefetch(&FIELD(FIELD(books, InstrumentBooks, groups), SelfTradeGroups, is_known));
+    prefetch(&((PyDictObject *)*with_minimum)->ma_used);
+    prefetch(&((PyDictObject *)*collected)->ma_used);
+    for (int i = 0; pegged_to != Py_None && i < 2; i++)
+        prefetch(PyTuple_GET_ITEM(pegged_to, i));
+    if (protection != Py_None) {
+        prefetch(FIELD(protection, PriceProtection, luld_bps));
+        prefetch(FIELD(protection, PriceProtection, _first_row_leaves_ns));
+    }
+}
+
 /* The listing, then its numbers and the position, then the numbers of that. Each Python integer is
  * an object in a cache line of its own. */
 static void prefetch_subject(const SessionOrders *session, int step, Subject *subject)
 {
     PyObject *listing = subject->book->object, *position = subject->position;
+    if ((step == 1 || step == 2) && !IS_TRUE(listing, Listing, is_plain))
+        prefetch_special(listing, step);
     if (step == 0) {
-        prefetch(&FIELD(listing, Listing, band_high));
-        prefetch(&FIELD(listing, Listing, is_plain));
-        prefetch(&FIELD(listing, Listing, max_quantity));
-        prefetch(&FIELD(listing, Listing, symbol));
+        for (Py_ssize_t at = 0; at < layout.Listing->tp_basicsize + 56; at += 64)
+            prefetch((const char *)listing + at);
+        for (size_t at = 64; at < sizeof(Book) + 56; at += 64)
+            prefetch((const char *)subject->book + at);
     } else if (step == 1) {
         prefetch(subject->is_buy ? FIELD(listing, Listing, band_high)
                                  : FIELD(listing, Listing, band_low));

@@ -15,8 +15,16 @@ static bool read_peg(Store *store, uint32_t slot, Peg *peg)
     if (is_compact(store, slot)) {
         const Record *order = record_at(store, slot);
         const Special *special = special_at(store, slot);
-        *peg = (Peg){slot, NULL, order->side == BUY, false, special->terms.peg,
-                     special->terms.peg_offset, special->limit, order->price, leaves_of(order), 0};
+        *peg = (Peg){slot,
+                     NULL,
+                     order->side == BUY,
+                     false,
+                     special->terms.peg,
+                     special->terms.peg_offset,
+                     special->limit,
+                     order->price,
+                     leaves_of(order),
+                     0};
         return true;
     }
     PyObject *order = materialized_order(store, record_at(store, slot));
@@ -84,8 +92,8 @@ bool peg_is_covered(const Store *store, const Peg *peg, int64_t price)
         if (peg->is_buy || peg->limit || price == 0)
             return true;
         /* _loss_is_covered; all open sales are at least those without a limit. */
-        PyObject *position = peg->object ? FIELD(peg->object, Order, position)
-                                         : party_of(store, peg->slot).position;
+        PyObject *position =
+            peg->object ? FIELD(peg->object, Order, position) : party_of(store, peg->slot).position;
         int64_t shares = (int64_t)NUMBER(position, Position, open_sell);
         return fits && margin_passes(position, false, held_at(false, shares, 0, 0),
                                      held_at(false, shares, 0, price));
@@ -126,7 +134,8 @@ static bool plan_round(Run *run, const PegPrices *prices, PegRound *round)
     Store *store = run->store;
     const Market *market = &run->market;
     RESERVE(run->pegs, run->pegs_room, market->book->sets[PEG_SET].count);
-    *round = (PegRound){.pegs = run->pegs, .end = run->pegs, .prices = prices, .free_steps = 2 * run->few_pegs};
+    *round = (PegRound){
+        .pegs = run->pegs, .end = run->pegs, .prices = prices, .free_steps = 2 * run->few_pegs};
     for (int is_buy = 0; is_buy < 2; is_buy++) {
         round->hidden[is_buy] = best_unpegged(store, market->book, is_buy);
         round->best[is_buy] =
@@ -146,7 +155,8 @@ static bool plan_round(Run *run, const PegPrices *prices, PegRound *round)
         if (!peg->has_minimum)
             round->hidden[is_buy] = better_of(round->hidden[is_buy], peg->after, is_buy);
     }
-    return !are_crossed(round->hidden[true], round->hidden[false]) && turns_are_idle(run, round) && minimums_stay(run, round);
+    return !are_crossed(round->hidden[true], round->hidden[false]) && turns_are_idle(run, round) &&
+           minimums_stay(run, round);
 }
 
 /* Give a pegged order its new price. False: Python has raised. */
@@ -162,7 +172,8 @@ static bool move_peg(Run *run, const Peg *peg)
     if (peg->has_minimum) {
         static PyObject *move;
         PyObject *args[] = {minimums_of(book), peg->object, new_unsigned(price), parked};
-        bool ok = returned(PyObject_VectorcallMethod(interned(&move, "move"), args, Py_ARRAY_LENGTH(args), NULL));
+        bool ok = returned(
+            PyObject_VectorcallMethod(interned(&move, "move"), args, Py_ARRAY_LENGTH(args), NULL));
         Py_DECREF(args[2]);
         return ok;
     }
@@ -218,7 +229,8 @@ static bool move_pegs(Run *run, const PegRound *round)
 {
     int with_level[2] = {false, false};
     for (int is_buy = 0; is_buy < 2; is_buy++)
-        if (run->market.with_minimum[is_buy] && (with_level[is_buy] = move_level(round, is_buy)) < 0)
+        if (run->market.with_minimum[is_buy] &&
+            (with_level[is_buy] = move_level(round, is_buy)) < 0)
             return false;
     bool ok = true;
     for (const Peg *peg = round->pegs; ok && peg != round->end; peg++)
@@ -389,9 +401,9 @@ Outcome settle_special(Run *run)
         return outcome;
     if (run->market.protection)
         return settle_protection(run) ? DONE : RAISED;
-    bool is_plain =
-        book->sets[SPECIAL_SET].count == 0 && NUMBER(book->object, Listing, short_sale_days) == 0 &&
-        !has_away_prices(&run->market) && !HAS_ITEMS(book->object, Listing, routed);
+    bool is_plain = book->sets[SPECIAL_SET].count == 0 &&
+                    NUMBER(book->object, Listing, short_sale_days) == 0 &&
+                    !has_away_prices(&run->market) && !HAS_ITEMS(book->object, Listing, routed);
     if (is_plain && run->market.groups)
         return UNSETTLED; /* Python stops counting them */
     SET_OBJECT(book->object, Listing, is_plain, is_plain ? Py_True : Py_False);
