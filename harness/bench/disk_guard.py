@@ -21,7 +21,7 @@ from replicated_exchange.harness.bench.rig import per_process
 from replicated_exchange.harness.bench.usage import node_status
 from replicated_exchange.harness.local import LocalExchange, wait_for
 
-DISK_BOUNDS: Final = {"largest_burst_bytes": 3 << 20, "bytes_per_request": 2_000}
+DISK_BOUNDS: Final = {"largest_burst_bytes": 3 << 20, "bytes_per_request": 1_750}
 _ROUNDS, _REQUESTS_PER_ROUND, _WINDOW = 20, 4_000, 100
 _PAUSE_S: Final = 0.1
 """After each round, so that a fast machine leaves no more for write_behind.py than a slow one."""

@@ -48,18 +48,18 @@ async def run_guard(flows: Iterable[str], program: Path | None, *, spares: bool 
             async with set_up(market, python_path=folder) as setup:
                 found[flow] = facts = await _count(setup, folder)
         problems += [f"{flow}: {each}" for each in facts.pop("problems") + excesses(facts)]
-    disk = await _count_disk(program, spares) if _DISK_FLOW in found else None
+    disk = await _count_disk(program) if _DISK_FLOW in found else None
     if disk is not None:
         problems += [f"disk: {each}" for each in disk.pop("problems") + excesses(disk, DISK_BOUNDS)]
     return {"flows": found, "disk": disk, "bounds": BOUNDS | DISK_BOUNDS, "problems": problems}
 
 
-async def _count_disk(program: Path | None, spares: bool) -> Facts | None:
+async def _count_disk(program: Path | None) -> Facts | None:
     if not dirty_pages.are_visible():
         say("disk: NOT counted. That needs Linux 6.5 or later, and TMPDIR on a disk")
         return None
     say(f"disk: the {_DISK_FLOW} flow and a backup, with all processes")
-    market = replace(_market(_DISK_FLOW, program, spares), whole=True)
+    market = replace(_market(_DISK_FLOW, program, spares=False), whole=True)
     async with set_up(market) as setup:
         return await count_writes(setup)
 
