@@ -10,8 +10,8 @@ from __future__ import annotations
 import asyncio
 import ssl
 from collections import Counter
-from collections.abc import AsyncGenerator, Callable, Collection, Mapping, Sequence
-from contextlib import aclosing
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Collection, Mapping, Sequence
+from contextlib import aclosing, asynccontextmanager
 from dataclasses import dataclass, field
 from functools import partial
 from typing import Any, Final, NamedTuple, TypeAlias
@@ -204,13 +204,17 @@ class EventReader:
             options = dial_options(self._tls, node_id)
             await self._resolver.connect(lambda: connection, address, **options)
 
-    async def _ask_node(self, node_id: int, sink: str, request: Any) -> tuple[bool, Any]:
+    @asynccontextmanager
+    async def _borrowed(self, node_id: int) -> AsyncIterator[QueryConnection]:
         address, on_members = self._address_of(node_id), partial(note_members, self._nodes, node_id)
         async with borrowed(address, node_id, self._tls, on_members) as connection:
             if connection.transport is None:
                 await self._connect(node_id, address, connection)
-            async with asyncio.timeout(SILENCE_S):
-                return await connection.ask(sink, request)
+            yield connection
+
+    async def _ask_node(self, node_id: int, sink: str, request: Any) -> tuple[bool, Any]:
+        async with self._borrowed(node_id) as connection, asyncio.timeout(SILENCE_S):
+            return await connection.ask(sink, request)
 
     async def _query(self, node_id: int, *question: int | str) -> tuple[LogFacts, Any]:
         is_good, result = await self._ask_node(node_id, "node", ("log", *question))

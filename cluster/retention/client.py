@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator
-from contextlib import suppress
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import asynccontextmanager, suppress
 from typing import Any, Final, NamedTuple
 
 from replicated_exchange.cluster.access import ARCHIVE_QUERY, HOLD_QUERY
@@ -12,13 +12,16 @@ from replicated_exchange.cluster.codec import CodecError, LogFacts, decode_log_a
 from replicated_exchange.cluster.directory import voters_among
 from replicated_exchange.cluster.errors import ClientRefused, Unreachable
 from replicated_exchange.cluster.machine import system
-from replicated_exchange.cluster.reader import EventReader, Search
+from replicated_exchange.cluster.reader import SILENCE_S, EventReader, Search
 from replicated_exchange.cluster.retention.command_store import StoredEntry
 from replicated_exchange.cluster.retention.keeper import Archived
 from replicated_exchange.cluster.retention.source import Kept
 from replicated_exchange.cluster.storage.event_store import Record
 
 _COPY_EVERY_S: Final = 0.05
+PIECES_IN_A_ROW: Final = 8
+"""On a busy machine, a ping and a rest for each piece would leave the archive behind."""
+_EVENTS, _COMMANDS = (("node", "log", ARCHIVE_QUERY, each) for each in ("events", "commands"))
 _FAILURES: Final = (OSError, TimeoutError, CodecError, ClientRefused)
 
 
@@ -56,20 +59,35 @@ class ArchiveClient(EventReader):
         return Holding(node_id, facts, Kept(*kept))
 
     async def records(self, node_id: int, first: int) -> tuple[LogFacts, list[Record]]:
-        """Return a piece of the events, from the record with event `first` on."""
-        facts, records = await self._ask(node_id, "events", first)
-        return facts, [*map(Record._make, records)]
+        """Return some pieces of the events, from the record with event `first` on, and the facts
+        that came with the last one."""
+        records: list[Record] = []
+        async with self._asking(node_id) as ask:
+            for _ in range(PIECES_IN_A_ROW):
+                facts, piece = decode_log_answer(await ask(*_EVENTS, first))
+                records += map(Record._make, piece)
+                if not piece:
+                    break
+                first = records[-1].first_event_seq + records[-1].events
+                if first > facts.last:
+                    break
+        return facts, records
 
     async def entries(
         self, node_id: int, first: int, last: int
     ) -> AsyncIterator[list[StoredEntry]]:
         """Yield the log entries from `first` to `last`, in pieces."""
         while first <= last:
-            _, piece = await self._ask(node_id, "commands", first, last)
-            if not piece:
-                return
-            yield [StoredEntry(*each) for each in piece]
-            first = piece[-1][0] + 1
+            entries: list[StoredEntry] = []
+            async with self._asking(node_id) as ask:
+                for _ in range(PIECES_IN_A_ROW):
+                    _, piece = decode_log_answer(await ask(*_COMMANDS, first, last))
+                    entries += map(StoredEntry._make, piece)
+                    first = piece[-1][0] + 1 if piece else last + 1
+                    if first > last:
+                        break
+            if entries:
+                yield entries
 
     async def snapshot(self, node_id: int, index: int) -> AsyncIterator[bytes]:
         """Yield the file of a snapshot, in pieces."""
@@ -135,14 +153,31 @@ class ArchiveClient(EventReader):
         return decode_log_answer(await self.query(node_id, "node", "log", ARCHIVE_QUERY, *question))
 
     async def query(self, node_id: int, sink: str, *request: int | str) -> Any:
-        """Send any query. Afterwards rest for as long as it took, so that the archive never has
-        more than half of a node's time."""
-        begun_s = system.monotonic()
+        """Send any query."""
+        async with self._asking(node_id) as ask:
+            return await ask(sink, *request)
+
+    @asynccontextmanager
+    async def _asking(self, node_id: int) -> AsyncIterator[Callable[..., Awaitable[Any]]]:
+        """Lend a function for queries in a row. Afterwards rest for as long as they took, so that
+        the archive never has more than half of a node's time."""
+
+        async def ask(sink: str, *request: int | str) -> Any:
+            async with asyncio.timeout(SILENCE_S):
+                is_good, answer = await connection.ask(sink, request)
+            if not is_good:
+                raise NodeFailure(answer)
+            return answer
+
+        begun_s, refusal = system.monotonic(), None
         try:
-            is_good, answer = await self._ask_node(node_id, sink, request)
+            async with self._borrowed(node_id) as connection:
+                try:
+                    yield ask
+                except NodeFailure as error:  # the connection can be kept
+                    refusal = error
         except _FAILURES as error:
             raise NodeFailure(f"node {node_id}: {str(error) or 'no answer'}") from error
-        if not is_good:
-            raise NodeFailure(answer)
+        if refusal:
+            raise refusal
         await asyncio.tasks.sleep(min(system.monotonic() - begun_s, _COPY_EVERY_S))
-        return answer

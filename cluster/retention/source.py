@@ -21,8 +21,7 @@ from contextlib import closing, suppress
 from itertools import chain
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
-from replicated_exchange.cluster.client_port.long_answers import Steps
-from replicated_exchange.cluster.client_port.readers import PIECE_BYTES, PIECE_LIMITS, PIECE_RECORDS
+from replicated_exchange.cluster.client_port.readers import PIECE_BYTES, PIECE_LIMITS
 from replicated_exchange.cluster.codec import (
     OPERATE,
     decode_batch,
@@ -46,7 +45,8 @@ from replicated_exchange.native.events import kinds_in
 if TYPE_CHECKING:
     from replicated_exchange.cluster.core import NodeCore
 
-_ENTRIES_PER_STEP: Final = 16
+_PIECE_ENTRIES: Final = 48
+"""Each is searched for secrets, so this many take about half a millisecond."""
 _COPY: Final = "outgoing.tmp"
 
 
@@ -119,7 +119,7 @@ class ArchiveSource:
             case ("events", int(first)):
                 return self._events(first)
             case ("commands", int(first), int(last)) if last <= self._core.raft.applied_index:
-                return self._without_secrets(list(self._commands(first, last)))
+                return list(self._commands(first, last))
             case ("snapshot", int(index), int(offset)) if index > 0 <= offset:
                 return self._snapshot(index, offset)
             case ("stored", int(event_seq), int(epoch), int(time_ns), int(next_message)):
@@ -142,19 +142,11 @@ class ArchiveSource:
     def _commands(self, first: int, last: int) -> Iterator[StoredEntry]:
         size = 0
         for count, entry in enumerate(self._keeper.commands.read(first, last), 1):
-            yield entry
-            size += len(entry.payload)
-            if count >= PIECE_RECORDS or size >= PIECE_BYTES:
-                return
-
-    def _without_secrets(self, entries: list[StoredEntry]) -> Steps:
-        for place, entry in enumerate(entries):
-            if place % _ENTRIES_PER_STEP == 0:
-                yield
             payload = entry_without_secrets(self._service, entry.payload)
-            if payload is not entry.payload:
-                entries[place] = entry._replace(payload=payload)
-        return entries
+            yield entry if payload is entry.payload else entry._replace(payload=payload)
+            size += len(entry.payload)
+            if count >= _PIECE_ENTRIES or size >= PIECE_BYTES // 2:
+                return
 
     # --- snapshots ---
 

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import sys
+from contextlib import nullcontext
 from datetime import UTC
+from types import SimpleNamespace
 
 import pytest
 from record_twins import packed
@@ -12,9 +14,10 @@ from support.history_lab import History
 
 from replicated_exchange import native
 from replicated_exchange.cluster.client_port.readers import PIECE_LIMITS, Reading
-from replicated_exchange.cluster.codec import Read, pack
+from replicated_exchange.cluster.codec import LogFacts, Read, Standing, pack
 from replicated_exchange.cluster.interface import AppliedBatch
 from replicated_exchange.cluster.reader import Position, ReadBatch
+from replicated_exchange.cluster.retention.client import PIECES_IN_A_ROW, ArchiveClient
 from replicated_exchange.cluster.storage.event_store import EventStore, Record, record_of
 from replicated_exchange.oms.calendar import Calendar
 from replicated_exchange.oms.events import EventKind, SystemEventCode
@@ -124,3 +127,14 @@ def test_records_that_are_taken_together_give_the_same_draft(tmp_path, limits, c
         draft.close()
         found.append((is_open, draft.last, draft.epochs, draft._outputs[EVENTS].path.read_bytes()))
     assert found[0] == found[1]
+
+
+@pytest.mark.parametrize(("last", "count"), [(0, 0), (3, 3), (99, PIECES_IN_A_ROW)])
+async def test_the_archive_fetches_several_pieces_after_one_ping(monkeypatch, last, count):
+    async def ask(_, request):
+        facts = LogFacts("prod", 1, Standing.FOLLOWS, 1, 1, last, ())
+        return True, (tuple(facts), RECORDS[request[-1] - 1 : last][:1])
+
+    client, connections = ArchiveClient("archive", {}), [nullcontext(SimpleNamespace(ask=ask))]
+    monkeypatch.setattr(client, "_borrowed", lambda _: connections.pop())
+    assert (await client.records(1, 1))[1] == RECORDS[:count]
