@@ -1,4 +1,5 @@
 /* The pieces that a node sends to a reader of events. cluster.codec.Read has their format. */
+#include "base/names.h"
 #include "base/output.h"
 #include "codecs.h"
 
@@ -7,14 +8,36 @@ enum { RECORD_FIELDS = 6, PIECE_FIELDS = 4, KINDS = 256 };
 /* Python's decoder limits the depth of arrays, so it gets an event with more of them. */
 enum { ARRAYS_OF_AN_EVENT = 500 };
 
-static bool is_utf8(Text text)
+static bool python_decodes(Text text)
 {
-    if (is_ascii(text))
-        return true;
     PyObject *str = PyUnicode_DecodeUTF8((const char *)text.at, (Py_ssize_t)text.size, NULL);
     PyErr_Clear();
     Py_XDECREF(str);
     return str != NULL;
+}
+
+static inline bool is_utf8(Text text)
+{
+    return is_ascii(text) || python_decodes(text);
+}
+
+/* Pass over numbers, flags and short texts of ASCII, and return how many of `count` are left. */
+static inline uint64_t skip_plain_values(Reader *reader, uint64_t count)
+{
+    const uint8_t *at = reader->at, *end = reader->end;
+    for (; count > 0 && at < end; count--) {
+        if (*at < 0x80) {
+            at++;
+            continue;
+        }
+        size_t size = size_of_simple(*at);
+        if (size == 0 || size > (size_t)(end - at) ||
+            (*at < NIL && !is_ascii((Text){at + 1, size - 1})))
+            break;
+        at += size;
+    }
+    reader->at = at;
+    return count;
 }
 
 /* The next value, if Python is sure to unpack it: arrays, integers, texts, bytes and flags. */
@@ -22,11 +45,9 @@ static Text read_sound_value(Reader *reader)
 {
     const uint8_t *start = reader->at;
     size_t arrays = 0;
-    for (uint64_t left = 1; left > 0 && !reader->failed; left--) {
+    for (uint64_t left = 1; !reader->failed && (left = skip_plain_values(reader, left)); left--) {
         uint8_t type = next_type(reader);
-        if (type < 0x80 || (type >= 0xcc && type <= 0xcf)) {
-            read_unsigned(reader);
-        } else if (starts_str(type)) {
+        if (starts_str(type)) {
             if (!is_utf8(read_str(reader)))
                 fail(reader);
         } else if (starts_array(type)) {
@@ -44,9 +65,13 @@ static Text read_sound_value(Reader *reader)
 
 typedef enum { NOT_ASKED, UNWANTED, WANTED_WITH_OWNER, WANTED } Wish;
 
+enum { OWNERS_KEPT = 256 };
+
 typedef struct {
     PyObject *kinds, *hidden_kinds, *wants_owner;
     uint8_t wishes[KINDS];
+    uint8_t owner_wishes[OWNERS_KEPT]; /* by the hash of the owner */
+    Text *asked_owners;                /* valid where there is a wish */
 } Filter;
 
 /* The reference to the key is released. */
@@ -81,10 +106,17 @@ static bool passes(Filter *filter, Reader *reader)
         return false;
     if (filter->wants_owner == Py_None)
         return true;
-    PyObject *answer = PyObject_CallFunction(filter->wants_owner, "N", allocated(new_str(owner)));
-    bool is_wanted = answer ? answer == Py_True : fail(reader);
-    Py_XDECREF(answer);
-    return is_wanted;
+    size_t place = name_hash(owner) % OWNERS_KEPT;
+    uint8_t *known = &filter->owner_wishes[place];
+    if (*known == NOT_ASKED || !texts_equal(filter->asked_owners[place], owner)) {
+        PyObject *answer = PyObject_CallFunction(filter->wants_owner, "N", allocated(new_str(owner)));
+        if (answer == NULL)
+            return fail(reader);
+        filter->asked_owners[place] = owner;
+        *known = answer == Py_True ? WANTED : UNWANTED;
+        Py_DECREF(answer);
+    }
+    return *known == WANTED;
 }
 
 /* The head of a record in the event store: cluster/storage/event_store.py has its format. */
@@ -148,7 +180,8 @@ static bool take_record(Piece *piece, Text stored, bool is_last)
 PyObject *make_piece(PyObject *Py_UNUSED(module), PyObject *args)
 {
     PyObject *stored;
-    Piece piece = {0};
+    Text asked_owners[OWNERS_KEPT];
+    Piece piece = {.filter.asked_owners = asked_owners};
     if (!PyArg_ParseTuple(args, "O!KO!O!O", &PyTuple_Type, &stored, &piece.next_event_seq,
                           &PyFrozenSet_Type, &piece.filter.kinds, &PyFrozenSet_Type,
                           &piece.filter.hidden_kinds, &piece.filter.wants_owner))
