@@ -759,11 +759,15 @@ class Consensus:
         else:
             self._founding.note((0, 0), None, now_s)
             self._or_fail(self.observer.beat)
-        if self._has_work() or (self.is_leader and not (idle_period_s and self._is_idle())):
+        has_work = self._has_work()
+        if self.is_leader and not has_work:
+            if idle_period_s and self._is_idle():
+                self._or_fail(self._core.send_entries)
+            else:
+                has_work = bool(self.feed.waiting) or not self._core.is_kept_busy()
+        if has_work:
             self._tick()
             return
-        if self.is_leader:
-            self._or_fail(self._core.send_entries)
         self._note_changes()
 
     def _plan_beat(self, now_s: float, idle_period_s: float = 0.0) -> None:

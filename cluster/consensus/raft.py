@@ -128,6 +128,7 @@ class RaftCore(stock.SyncObj):  # type: ignore[misc]
         self._may_take_long = may_take_long
         self._offer_snapshot = offer_snapshot
         self._heartbeat_s = settings.heartbeat_ms / 1000
+        self._fallback_s = 2 * settings.suspect_after_ms / 1000
         self._announced_index = 0
         self._peers = {node: _Peer(str(node)) for node in voters}
         own = self._peers.pop(settings.node_id, _Peer(str(settings.node_id)))
@@ -142,7 +143,7 @@ class RaftCore(stock.SyncObj):  # type: ignore[misc]
             raftMinTimeout=_NEVER_S,  # election.py starts elections
             raftMaxTimeout=_NEVER_S * 2,
             connectionTimeout=_NEVER_S * 3,
-            leaderFallbackTimeout=2 * settings.suspect_after_ms / 1000,
+            leaderFallbackTimeout=self._fallback_s,
             dynamicMembershipChange=False,
             logCompactionMinEntries=1 << 60,
             logCompactionMinTime=1 << 60,
@@ -344,6 +345,15 @@ class RaftCore(stock.SyncObj):  # type: ignore[misc]
         self._SyncObj__connectedNodes.discard(peer_id)
 
     # --- terms and timeouts ---
+
+    def is_kept_busy(self) -> bool:
+        """On the leader: whether a tick would neither send a heartbeat nor step down, because
+        entries have just left and a majority answers."""
+        now_s: float = stock.monotonicTime()
+        if now_s > self._SyncObj__newAppendEntriesTime or self.has_unannounced_commit:
+            return False
+        heard_s = sorted(self._heard_s.values())[-self._others_needed]
+        return heard_s > now_s - self._fallback_s
 
     def campaign(self) -> None:
         """Expire the election timeout: the next tick raises the term and requests votes."""

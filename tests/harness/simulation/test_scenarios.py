@@ -368,6 +368,22 @@ def test_in_the_normal_case_no_entry_ticks_a_follower(quiet: Run):
     assert len(ticks) < entries / 10, (len(ticks), entries)
 
 
+def test_a_leader_ticks_only_while_no_entries_replace_its_heartbeats(quiet: Run):
+    ticks: list[int] = []
+    core = leader_of(quiet).core.raft._core
+    core.doTick = lambda timeout, tick=core.doTick: (ticks.append(1), tick(timeout))
+    quiet.gateways[0].pause_s = 0.002
+    quiet.world.run_until(1.2)
+    ticks.clear()
+    quiet.world.run_until(1.5)
+    with_entries = len(ticks)
+    quiet.gateways[0].trading = False
+    ticks.clear()
+    quiet.world.run_until(1.8)
+    assert with_entries < 0.75 * len(ticks)
+    assert core.is_leader
+
+
 def test_followers_learn_of_a_commit_that_no_entry_follows(quiet: Run):
     leader = leader_of(quiet)
     quiet.gateways[0].trading = False
