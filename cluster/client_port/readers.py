@@ -112,6 +112,10 @@ class Reading:
         """Advance past stored records, and return their array with the events that the reader gets
         (codec.Read has the format). Of those without any, only a last one is included, to advance
         its position."""
+        if stored and self._lack_its_owner(stored):
+            *head, first, count, _ = record_of(stored[-1])
+            self.next_event_seq = first + count
+            return pack([(*head, first + count - 1, (), ())])
         wants = self._test_of_owners()
         if native.IS_COMPILED:
             wishes = self._kinds, self.hidden_kinds, wants
@@ -121,6 +125,14 @@ class Reading:
         taken = [self._take(record_of(each), wants) for each in stored]
         # An empty array has one byte.
         return pack([each for each in taken[:-1] if len(each[-1]) > 1] + taken[-1:])
+
+    def _lack_its_owner(self, stored: Sequence[bytes]) -> bool:
+        """A search for one name is quicker than reading the events. A spare waits in this way for
+        the rare records of its gateway."""
+        if self._owners is None or len(self._owners) != 1 or self._is_in_group is not None:
+            return False
+        name = min(self._owners).encode()
+        return not any(name in each for each in stored)
 
     def _test_of_owners(self) -> Callable[[str], bool] | None:
         owners, is_in_group = self._owners, self._is_in_group
