@@ -172,8 +172,12 @@ class ClientQueue:
 
     def add(self, commands: Sequence[Command]) -> int:
         """Append commands and return the number of the last one."""
-        for packed in [*map(_packed, commands)]:  # all or none
-            self.add_packed(packed, 1)
+        packed, start = [*map(_packed, commands)], 0  # all or none
+        while start < len(packed):
+            room = COMMANDS_PER_FRAME - self._parts_count % COMMANDS_PER_FRAME
+            run = packed[start : start + room]
+            self.add_packed(b"".join(run), len(run))
+            start += room
         return self.answered + self.pending
 
     def add_packed(self, commands: bytes, count: int) -> int:

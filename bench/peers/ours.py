@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import os
 from array import array
 from contextlib import AsyncExitStack
@@ -12,6 +13,7 @@ from bench.peers.replicator import COMMAND_BYTES, ClosedLoop
 from replicated_exchange.cluster.client import ClusterClient, EventBatch
 from replicated_exchange.cluster.codec import pack_commands
 from replicated_exchange.exchange.config.settings import node_addresses
+from replicated_exchange.harness.bench.usage import children_of
 from replicated_exchange.harness.local import LocalExchange, local_exchange
 from replicated_exchange.oms.commands import Command, CommandKind
 
@@ -37,6 +39,7 @@ class Ours:
         self._exchange: LocalExchange
         self._client: ClusterClient
         self._loop: ClosedLoop
+        self._due: list[int] = []
         self._answered = 0
         self._session = ""
         self._symbol = ""
@@ -56,7 +59,7 @@ class Ours:
             from_event_seq=0,
             max_pending=_MAX_PENDING,
         )
-        self._loop = ClosedLoop(self._send)
+        self._loop = ClosedLoop(self._due.append)
         self._stack.push_async_callback(self._client.close)
         await self._client.start()
 
@@ -67,23 +70,29 @@ class Ours:
             self._symbol, 1 + number % 2, 2, 0, 100, 1_000_000,
         )  # fmt: skip
 
-    def _send(self, number: int) -> None:
-        self._client.submit(self.command(number))
+    def _submit_due(self) -> None:
+        """In one call, as a gateway submits the requests of one read."""
+        if self._due:
+            self._client.submit_all([*map(self.command, self._due)])
+            self._due.clear()
 
     def _on_batch(self, batch: EventBatch) -> None:
         """The loop counts its commands from 0, and the client from 1."""
         for number in range(self._answered, batch.answered):
             self._loop.answered(number)
         self._answered = batch.answered
+        self._submit_due()
 
     async def run(self, in_flight: int, seconds: float) -> array[int]:
         """As Replicator.run."""
+        asyncio.get_running_loop().call_soon(self._submit_due)
         return await self._loop.run(in_flight, seconds)
 
     def pids(self) -> list[int]:
-        """Of the nodes; gateways and market data have nothing to do with it."""
+        """Of the nodes and their signers; gateways and market data have nothing to do with it."""
         pids = (self._exchange.pid(f"node-{number}") for number in (1, 2, 3))
-        return [pid for pid in pids if pid is not None]
+        nodes = [pid for pid in pids if pid is not None]
+        return nodes + children_of(nodes)
 
     async def stop(self) -> None:
         """As Replicator.stop."""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import random
+from unittest.mock import patch
 
 import pytest
 
@@ -36,6 +37,19 @@ def test_what_was_added_is_packed_once_under_rising_numbers():
     assert queue.pack() == []
     assert queue.add([command(4)]) == 4
     assert commands_in(queue.pack()) == {4: command(4)}
+
+
+@pytest.mark.parametrize("before", [0, 1, 999, 1_000])
+def test_commands_are_added_in_one_run_for_each_frame(before):
+    queue, commands = ClientQueue(), {number: command(number) for number in range(1, 1_501)}
+    queue.add([*commands.values()][:before])
+    add_packed = ClientQueue.add_packed
+    with patch.object(ClientQueue, "add_packed", autospec=True, side_effect=add_packed) as runs:
+        assert queue.add([*commands.values()][before:]) == 1_500
+    assert runs.call_count <= 2
+    frames = queue.pack()
+    assert [frame.first_number for frame in frames] == [1, 1_001]
+    assert commands_in(frames) == commands
 
 
 def test_many_commands_share_frames_of_a_thousand():
