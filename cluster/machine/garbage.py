@@ -26,6 +26,15 @@ _STEP_S: Final = 0.1
 _STEPS_PER_COUNT: Final = 50
 """Counting the allocated blocks takes longer than a step."""
 _BLOCKS_PER_CONNECTION: Final = 300
+_BUFFER_BYTES_MAX: Final = 4 << 20
+
+
+def keep_buffers() -> None:
+    """Let the heap keep the memory of large buffers between their uses.
+
+    glibc returns memory to the kernel above thresholds that follow the largest block freed so far
+    (mallopt(3)). A drop copy would get new pages for the reports of nearly each batch."""
+    bytes(_BUFFER_BYTES_MAX)
 
 
 @contextmanager

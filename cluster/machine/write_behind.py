@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import mmap
 import os
+import sys
 import threading
 from collections import deque
 from collections.abc import Callable, Iterator
@@ -34,13 +35,21 @@ _JOB_STEPS_PER_ROUND: Final = 64
 
 class GrowingFile:
     """Sends what is appended to an open file after `start` (None: its present size). The thread
-    calls `size`, which may be ahead of the file.
+    calls `size`, which may be ahead of the file. Unless `has_readers()`, old pages leave the page
+    cache, where they would displace those of files that are read.
 
     A step may still use the number of the descriptor after `stop`. That harms no other file.
     """
 
-    def __init__(self, descriptor: int, size: Callable[[], int], start: int | None = None) -> None:
-        self._descriptor, self._size = descriptor, size
+    def __init__(
+        self,
+        descriptor: int,
+        size: Callable[[], int],
+        start: int | None = None,
+        *,
+        has_readers: Callable[[], bool] = lambda: True,
+    ) -> None:
+        self._descriptor, self._size, self._has_readers = descriptor, size, has_readers
         self._sent = _whole_pages(size() if start is None else start)
         if disk_steps.are_taken():
             _worker.follow(self)
@@ -58,11 +67,14 @@ class GrowingFile:
         if self._size() - self._sent >= least:
             with suppress(OSError):  # it has just been closed
                 end = _whole_pages(os.fstat(self._descriptor).st_size)
+                old = self._sent
                 while self._sent < end and self in _worker.files:
                     size = min(STEP_BYTES, end - self._sent)
                     disk_steps.start_write_back(self._descriptor, self._sent, size)
                     self._sent += size
                     yield size
+                if sys.platform == "linux" and 0 < old < self._sent and not self._has_readers():
+                    os.posix_fadvise(self._descriptor, 0, old, os.POSIX_FADV_DONTNEED)
 
 
 def _whole_pages(size: int) -> int:

@@ -26,6 +26,7 @@ from replicated_exchange.cluster.client import ClientRefused
 from replicated_exchange.cluster.errors import EntryFailed, NodeRemoved, Superseded
 from replicated_exchange.cluster.machine import system, versions
 from replicated_exchange.cluster.machine.folders import working_in
+from replicated_exchange.cluster.machine.garbage import keep_buffers
 from replicated_exchange.cluster.server.small_files import write_file
 from replicated_exchange.cluster.storage.segment import JournalError
 from replicated_exchange.cluster.tools.admin import Unreachable
@@ -38,6 +39,7 @@ from replicated_exchange.exchange.config.exposure import check_exposure
 from replicated_exchange.exchange.config.file import FILE_NAME, Config
 from replicated_exchange.exchange.config.partitions import check_none_removed
 from replicated_exchange.exchange.config.process_table import (
+    DROP_COPY,
     FIX,
     NODE,
     OPERATIONS,
@@ -264,6 +266,8 @@ async def _under_known_rules(
 
 async def _serve_once(config: Config, process: Process, make: Factory, stop: asyncio.Event) -> bool:
     """Run a service once; returns True if it returned by itself."""
+    if process.kind in (FIX, DROP_COPY) and system.owns_process():
+        keep_buffers()
     try:
         service: Any = make()
         # The start may wait for other processes, so a signal must interrupt it too.

@@ -50,7 +50,9 @@ class Recording:
             dir=folder, buffering=_BUFFER_BYTES
         )
         self.size = 0
-        self._growing = write_behind.GrowingFile(self._file.fileno(), lambda: self.size)
+        self._growing = write_behind.GrowingFile(
+            self._file.fileno(), lambda: self.size, has_readers=lambda: False
+        )
         self._sizes = array("I")
         self._times_ns = array("q")
 

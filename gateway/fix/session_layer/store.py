@@ -191,6 +191,8 @@ class SessionStore:
         self._clock_ns = clock_ns
         self._is_read_only = is_read_only
         self._pending: list[bytes] = []
+        self.has_readers = True
+        """False at a spare, where no client can ask for a resend."""
         self._growing: write_behind.GrowingFile | None = None
         self.marks: dict[str, int] = {}
         self.further: dict[int, int] = {}
@@ -216,7 +218,9 @@ class SessionStore:
     def _follow(self) -> None:
         if not self._sync:
             start = os.fstat(self._file).st_size
-            self._growing = write_behind.GrowingFile(self._file, lambda: self.size, start)
+            self._growing = write_behind.GrowingFile(
+                self._file, lambda: self.size, start, has_readers=lambda: self.has_readers
+            )
 
     def _stop_following(self) -> None:
         if self._growing is not None:

@@ -136,6 +136,7 @@ class LogRecorder:
         store = store or RecordedStore(
             path, sync=self._entry.settings.store_sync, clock_ns=self._entry.clock_ns
         )
+        store.has_readers = True
         self._stores[comp_id] = store
         return store
 

@@ -69,6 +69,7 @@ class SessionCopy:
         self.restored_s = 0
         """The latest restore among the events so far."""
         self.day_began_ns = 0
+        store.has_readers = False
         self._how = how
         self._flushed_size = store.size
         self._encoders = {

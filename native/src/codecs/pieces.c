@@ -109,7 +109,8 @@ static bool passes(Filter *filter, Reader *reader)
     size_t place = name_hash(owner) % OWNERS_KEPT;
     uint8_t *known = &filter->owner_wishes[place];
     if (*known == NOT_ASKED || !texts_equal(filter->asked_owners[place], owner)) {
-        PyObject *answer = PyObject_CallFunction(filter->wants_owner, "N", allocated(new_str(owner)));
+        PyObject *answer =
+            PyObject_CallFunction(filter->wants_owner, "N", allocated(new_str(owner)));
         if (answer == NULL)
             return fail(reader);
         filter->asked_owners[place] = owner;

@@ -1,4 +1,7 @@
 import gc
+import platform
+import subprocess
+import sys
 from collections.abc import Iterator
 from types import SimpleNamespace
 
@@ -110,3 +113,29 @@ def test_many_connections_are_frozen_and_a_leak_is_bounded(monkeypatch: pytest.M
     calls_in_50_steps(9_000, 10**7)
     assert calls.count("unfreeze") == 1
     assert (calls_in_50_steps(10, 10**7), timers) == (set(), [])
+
+
+FAULTS_OF_BATCHES = """
+import resource
+from replicated_exchange.cluster.machine.garbage import keep_buffers
+
+def faults():
+    before = resource.getrusage(resource.RUSAGE_SELF).ru_minflt
+    for _ in range(20):
+        [b"x" * 400_000 for _ in range(8)]
+    return resource.getrusage(resource.RUSAGE_SELF).ru_minflt - before
+
+without = faults()
+keep_buffers()
+print(without, faults())
+"""
+
+
+@pytest.mark.slow
+@pytest.mark.skipif(platform.libc_ver()[0] != "glibc", reason="the thresholds are those of glibc")
+def test_kept_buffers_need_no_new_pages():
+    """The child has no sanitizer, which would replace malloc."""
+    line = [sys.executable, "-c", FAULTS_OF_BATCHES]
+    paths = {"PYTHONPATH": ":".join(sys.path), "EXCHANGE_PYTHON_ONLY": "1"}
+    without, kept = map(int, subprocess.check_output(line, env=paths).split())
+    assert kept < without / 5
