@@ -368,7 +368,7 @@ def test_in_the_normal_case_no_entry_ticks_a_follower(quiet: Run):
     assert len(ticks) < entries / 10, (len(ticks), entries)
 
 
-def test_a_leader_ticks_only_while_no_entries_replace_its_heartbeats(quiet: Run):
+def test_a_leader_ticks_only_when_a_heartbeat_is_due(quiet: Run):
     ticks: list[int] = []
     core = leader_of(quiet).core.raft._core
     core.doTick = lambda timeout, tick=core.doTick: (ticks.append(1), tick(timeout))
@@ -376,11 +376,12 @@ def test_a_leader_ticks_only_while_no_entries_replace_its_heartbeats(quiet: Run)
     quiet.world.run_until(1.2)
     ticks.clear()
     quiet.world.run_until(1.5)
-    with_entries = len(ticks)
+    beats = 300 / leader_of(quiet).core.settings.heartbeat_ms
+    assert len(ticks) < 0.75 * beats
     quiet.gateways[0].trading = False
     ticks.clear()
     quiet.world.run_until(1.8)
-    assert with_entries < 0.75 * len(ticks)
+    assert len(ticks) > beats / 3
     assert core.is_leader
 
 
