@@ -57,7 +57,8 @@ async def places(exchange: LocalExchange, node_id: int) -> dict[str, Place]:
             found[process.name] = Place(status["sequence"], last_message)
         for name, part in status.get("parts", {}).items():
             if "event_seq" in part:
-                found[name] = Place(part["event_seq"] + part.get("drafted", 0), last_event)
+                read = part.get("drafted_event_seq", part["event_seq"] + part.get("drafted", 0))
+                found[name] = Place(read, last_event)
     return found
 
 

@@ -7,6 +7,7 @@ from typing import Any
 
 import click
 
+from replicated_exchange.cluster.machine import priority, system
 from replicated_exchange.cluster.tools.admin import state_hash
 from replicated_exchange.exchange.commands.nodes import on_nodes
 from replicated_exchange.exchange.commands.options import (
@@ -72,6 +73,8 @@ def verify_folders(folders: tuple[Path, ...], key: Path | None) -> int:
     """
     from replicated_exchange.exchange.backups.contents import verify_all
 
+    if system.owns_process():
+        priority.give_way()
     found = verify_all(folders, keys_in(key))
     report(found.as_dict(), *found.lines())
     return EXIT_OK if found.ok else EXIT_PROBLEM
