@@ -20,12 +20,12 @@ closing price, unless that has moved in the holder's favour by more than a step 
 
 from __future__ import annotations
 
+from array import array
 from bisect import bisect_left, insort
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import KW_ONLY, dataclass, field
 from itertools import islice
 from operator import attrgetter
-from struct import Struct
 from typing import Any, Final, NamedTuple
 
 from replicated_exchange.oms.accounts.cost import cost_after, note_change, share
@@ -57,7 +57,6 @@ _CASH: Final = int(AccountType.CASH)
 _HOUSE: Final = int(AccountType.HOUSE)
 _MARGIN: Final = int(AccountType.MARGIN)
 
-_PRICE_CHANGES: Final = Struct("qq").iter_unpack
 
 number_of: Final = attrgetter("number")
 
@@ -428,8 +427,9 @@ class Position:
         sale."""
         prices = self.counted_prices
         if self.recent_prices:
-            for price, shares in _PRICE_CHANGES(self.recent_prices):
-                if total := prices.pop(price, 0) + shares:
+            numbers = iter(array("q", self.recent_prices))
+            for price in numbers:
+                if total := prices.pop(price, 0) + next(numbers):
                     prices[price] = total
             self.recent_prices.clear()
         return prices

@@ -30,7 +30,6 @@ from replicated_exchange.oms.state.order_state import Order, SpecialOrder
 
 if TYPE_CHECKING:
     from replicated_exchange.native.core import Store
-    from replicated_exchange.oms.state.work_progress import PegRound
 
 _FOK: Final = int(TimeInForce.FOK)
 _RESTING_TIMES: Final = (DAY, int(TimeInForce.GTC))
@@ -264,13 +263,12 @@ class CompactOrderSet(OrderSet):
             after = orders[-1].order_reference_number
             yield from orders
 
-    def move_some(self, pegs: PegRound, most: int) -> int:
-        """Take up to `most` steps of a round, and return how many they were. The core stops before
-        an order that would cross another, or that needs a check of Python."""
-        bid, ask = pegs.best
-        place = pegs.after, bid or 0, ask or 0, bool(pegs.are_out)
-        moved, pegs.after = self._store.move_pegs(self._set, *place, most)
-        return moved
+    def move_some(
+        self, after: int, bid: int | None, ask: int | None, are_out: bool, most: int
+    ) -> tuple[int, int]:
+        """Take up to `most` steps of a PegRound, and return their number and the new `after`. The
+        core stops before an order that would cross another, or that needs a check of Python."""
+        return self._store.move_pegs(self._set, after, bid or 0, ask or 0, bool(are_out), most)
 
     def __contains__(self, order: Order) -> bool:
         return self._store.is_member(self._set, order)

@@ -12,7 +12,6 @@ from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from itertools import count, islice
 from operator import itemgetter
-from struct import iter_unpack
 from typing import Final, NamedTuple
 
 from replicated_exchange.matching.types import BUY, SELL
@@ -49,7 +48,7 @@ STANDING_NS: Final = QUOTE_S_MAX * _SECOND_NS
 TRUSTED_NS: Final = 15 * 60 * _SECOND_NS
 """A quote that has stood so long is as good as a trade for a liquidation."""
 _BOOK_UNITS: Final = 6
-_LOOK_UNITS: Final = 9
+_LOOK_UNITS: Final = 11
 _NOTHING: Final = (Quote(),)
 _BID: Final = itemgetter(1)
 _OFFER: Final = itemgetter(2)
@@ -248,7 +247,8 @@ def _all_book_prices(
         listings = state.listing_list[first : first + len(marks)]
         return map(_book_prices, listings, [-(-value // mark) for mark in marks])
     packed = array("Q", marks).tobytes()
-    return iter_unpack("II", state.store.book_prices(first, packed, value, _LEVELS))
+    prices = array("I", state.store.book_prices(first, packed, value, _LEVELS))
+    return zip(prices[::2], prices[1::2], strict=True)
 
 
 def _near_the_mark(listing: Listing, bid: int, offer: int) -> tuple[int, int]:

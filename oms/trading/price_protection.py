@@ -212,7 +212,7 @@ def _to_watch(
                 if not protection.is_steady(now_ns, band, width, listing.tick_size):
                     found.append((place,))
                 elif listing.special:
-                    units += 3
+                    units += 4
                     if _may_be_unsettled(listing):
                         found.append((place,))
     turn.spend(units)

@@ -78,7 +78,9 @@ class Pegs(Turns):
         orders = self.listing.pegs
         if not isinstance(orders, CompactOrderSet) or self._room <= 0 or self.listing.is_routing:
             return False
-        if moved := orders.move_some(pegs, self._free_pegs - (-self._room // PEG_UNITS)):
+        most = self._free_pegs - (-self._room // PEG_UNITS)
+        moved, pegs.after = orders.move_some(pegs.after, *pegs.best, pegs.are_out, most)
+        if moved:
             free = min(moved, self._free_pegs)
             self._free_pegs -= free
             self._room -= PEG_UNITS * (moved - free)

@@ -1,5 +1,6 @@
 """When the leader spreads the work of a clock tick."""
 
+import pytest
 from snapshot_lab import ManualRuntime
 
 from replicated_exchange.cluster.leader.pace import Pace
@@ -41,6 +42,20 @@ def test_a_busy_leader_rests_once_between_small_pieces():
     assert leader.log == [SMALL_TICK]
     leader.runtime.advance(0.002)
     assert leader.log == [SMALL_TICK, SMALL_PIECE]
+
+
+@pytest.mark.parametrize(("pieces", "rest_ms"), [(2, 25), (30, 10), (200, 1.5)])
+def test_the_rests_spread_as_many_pieces_as_the_last_tick_had(pieces, rest_ms):
+    leader = Leader(entries=100)
+    for _ in range(pieces):
+        leader.applied(MS // 10)
+        leader.runtime.advance(0.001)
+    leader.pace.ticked(200, [TICK])
+    leader.applied(MS // 10)
+    leader.runtime.advance(0.00099 * rest_ms)
+    assert leader.log[-1] == SMALL_TICK
+    leader.runtime.advance(0.00002 * rest_ms)
+    assert leader.log[-1] == SMALL_PIECE
 
 
 def test_other_work_does_not_wait_for_a_rest():
