@@ -20,17 +20,13 @@ machine. The helpers of several nodes often start together."""
 _SESSION_TRIES: Final = 5
 
 
-def wait_for_turns() -> None:
-    """Keep a full share, but do not interrupt another process after a sleep."""
+def give_way() -> None:
+    """Take a smaller share, and do not interrupt another process after a sleep. A command stays in
+    its session, so that Ctrl-C reaches it."""
+    os.nice(NICENESS)
     if sys.platform == "linux":
         with contextlib.suppress(OSError):  # only root may leave SCHED_IDLE
             os.sched_setscheduler(0, os.SCHED_BATCH, os.sched_param(0))
-
-
-def give_way() -> None:
-    """Also take a smaller share. A command stays in its session, so that Ctrl-C reaches it."""
-    wait_for_turns()
-    os.nice(NICENESS)
 
 
 def give_way_as_helper() -> None:

@@ -15,6 +15,7 @@ from replicated_exchange.cluster.errors import ClientRefused, NoQuorum, Unreacha
 from replicated_exchange.cluster.gaps import distance
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.reader import Position
+from replicated_exchange.cluster.ticks import until_tick_s
 from replicated_exchange.gateway.operations.health import leader_of
 from replicated_exchange.gateway.operations.history import SAMPLE_S, History, Measurement
 from replicated_exchange.gateway.records.log_search import Readers
@@ -28,6 +29,8 @@ EVENTS_READ_UNWATCHED: Final = 2_000
 """The same while nobody looks at the figures."""
 WATCHED_S: Final = 120.0
 """A browser may run the timers of a hidden page only once a minute."""
+_AHEAD_S: Final = 0.1
+"""At a full second the nodes are busy with the clock tick, and orders would wait for both."""
 _LONGEST_S: Final = 5 * SAMPLE_S
 """A longer interval would hide what has happened in it, and becomes a gap."""
 _NODE_TIMEOUT_S: Final = 1.0
@@ -117,10 +120,10 @@ class Sampler:
         self._watched_until_s = system.monotonic() + WATCHED_S
 
     async def run(self) -> None:
-        """Measure at each multiple of SAMPLE_S, until canceled."""
+        """Measure shortly before each multiple of SAMPLE_S, until canceled."""
         before = Reading(0.0, {})
         while True:
-            await asyncio.tasks.sleep(SAMPLE_S - system.time() % SAMPLE_S)
+            await asyncio.tasks.sleep(until_tick_s(system.time() + _AHEAD_S, SAMPLE_S))
             now = await self.read()
             await self.take(before, now)
             before = now
