@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import sqlite3
+import tracemalloc
 import weakref
 from collections import Counter
 from contextlib import closing
@@ -140,6 +141,21 @@ def test_the_core_keeps_its_answers_for_later_writes_up_to_a_size(batches, monke
         assert len(asked) == questions
     alive, mapper = weakref.ref(mapper), None
     assert alive() is None
+
+
+def test_the_core_keeps_nothing_of_the_orders_of_earlier_writes(batches):
+    order = next(e for batch in batches for _, e in batch.events if e[0] == 1 and len(e) == 16)
+    orders = [(*order[:3], n, *order[4:]) for n in range(1, 5_001)]
+    writes = twins.packed(batches_of([orders[n : n + 100] for n in range(0, len(orders), 100)]))
+    mapper, sizes = Mapper(Calendar(ZONE), Memory(), {}), []
+    tracemalloc.start()
+    try:
+        for batch in writes:
+            assert mapper.changes_of([batch]).packed_rows[schema.ORDERS].data
+            sizes.append(tracemalloc.get_traced_memory()[0])
+    finally:
+        tracemalloc.stop()
+    assert sizes[-1] - sizes[5] < 10 * len(orders)
 
 
 @pytest.mark.slow

@@ -514,6 +514,7 @@ static PyObject *rows_finish(OrderRows *self, PyObject *Py_UNUSED(ignored))
 {
     add_orders(self);
     names_free(&self->order_ids);
+    self->heads.size = 0;
     PyObject *tables = allocated(PyList_New(0));
     for (Table table = 0; table < TABLES; table++)
         give_to_list(tables, finish_table(self, table));
