@@ -111,6 +111,12 @@ def open_file(file: Path | int, mode: str = "w") -> io.BufferedRandom:
     return io.BufferedRandom(SteppedFile(file, f"{mode}+", closefd=not isinstance(file, int)))
 
 
+def open_output(path: Path) -> io.BufferedWriter:
+    """As Path.open("wb"), for a path that a user has named: it may be a pipe or a device."""
+    is_regular = path.is_file() or not path.exists()
+    return io.BufferedWriter((SteppedFile if is_regular else io.FileIO)(str(path), "w"))
+
+
 def copy(source: Path, target: Path) -> Path:
     """As shutil.copyfile."""
     with source.open("rb") as content, open_file(target) as file:

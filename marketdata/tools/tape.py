@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import Any
 
 from replicated_exchange.cluster.gaps import Gap
+from replicated_exchange.cluster.machine import write_behind
 from replicated_exchange.cluster.settings import Address
 from replicated_exchange.marketdata import message_store
 from replicated_exchange.marketdata.receiver import FeedReceiver
@@ -91,13 +92,14 @@ class CaptureWriter:
 
     def __init__(self, path: Path) -> None:
         """Start `path` from scratch. Raises OSError."""
-        self._file = path.open("wb")
+        self._file, self._size = path.open("wb"), 0
+        self._growing = write_behind.GrowingFile(self._file.fileno(), lambda: self._size)
 
     def write(self, messages: Sequence[bytes]) -> None:
         """Append messages. An empty one would read as the end and raises BinaryFileError."""
         if not all(messages):
             raise BinaryFileError("a BinaryFILE cannot hold an empty message: that marks its end")
-        self._file.write(frame(messages))
+        self._size += self._file.write(frame(messages))
 
     def flush(self) -> None:
         """Hand everything to the operating system."""
@@ -106,6 +108,7 @@ class CaptureWriter:
     def close(self) -> None:
         """Write the end marker. Idempotent."""
         if not self._file.closed:
+            self._growing.stop()
             self._file.write(END)
             self._file.close()
 

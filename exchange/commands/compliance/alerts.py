@@ -16,7 +16,7 @@ import click
 
 from replicated_exchange.cluster.errors import ClientRefused, NoQuorum, Unreachable
 from replicated_exchange.cluster.gaps import distance
-from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.machine import disk_steps, system
 from replicated_exchange.cluster.reader import EventReader
 from replicated_exchange.exchange.commands.dates import (
     LOCAL_DATE,
@@ -456,14 +456,14 @@ def run(
                 "latest events"
             )
         stack.enter_context(reraised(OSError, Failed))
-        file = stack.enter_context(output.open("w", encoding="utf-8")) if output else None
+        file = stack.enter_context(disk_steps.open_output(output)) if output else None
         found = alert_runs.run(archive, days, lead_days, _present_settings(config), changes, warn)
         for alert in (each for each in found if rule in (None, each.rule)):
             counts[alert.rule] += 1
             if len(shown) < RUN_ROWS_MAX:
                 shown.append(alert.as_summary())
             if file is not None:
-                print(json.dumps(alert.as_summary() | alert.details), file=file)
+                file.write(json.dumps(alert.as_summary() | alert.details).encode() + b"\n")
     dates, zone = sorted({span.segment.day for span in spans}), trade_calendar(config).zone
     if counts.total() > len(shown):
         say(f"these are the first {len(shown):,} of {counts.total():,} alerts; --output has all")

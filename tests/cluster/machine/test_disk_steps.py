@@ -11,6 +11,7 @@ import sys
 import threading
 from contextlib import ExitStack, closing
 from functools import partial
+from pathlib import Path
 from unittest.mock import Mock
 
 import pytest
@@ -28,6 +29,7 @@ from replicated_exchange.cluster.storage.disk import RealDisk
 from replicated_exchange.gateway.fix.session_layer.store import Numbering, SessionStore
 from replicated_exchange.gateway.ouch.stream import MessageStream
 from replicated_exchange.harness.deadlines import scaled
+from replicated_exchange.marketdata.tools.tape import CaptureWriter
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="only Linux has the calls")
 
@@ -97,6 +99,18 @@ def test_a_continued_file_takes_the_next_steps(large, calls):
         assert file.tell() == len(CONTENT)
         file.write(bytes(STEP))
     assert (calls, large.read_bytes()) == ([("wait", 5 * STEP, STEP)], CONTENT + bytes(STEP))
+
+
+def test_an_output_takes_the_steps_unless_it_is_a_device_or_a_pipe(tmp_path, large, calls):
+    for path in (tmp_path / "new", large, Path(os.devnull)):
+        with disk_steps.open_output(path) as file:
+            file.write(CONTENT[1:])
+    assert (calls, large.read_bytes()) == (STEPS * 2, CONTENT[1:])
+    os.mkfifo(pipe := tmp_path / "pipe")
+    with open(os.open(pipe, os.O_RDONLY | os.O_NONBLOCK), "rb") as reader:
+        with disk_steps.open_output(pipe) as file:
+            file.write(b"line")
+        assert reader.read() == b"line"
 
 
 def test_copies_and_snapshots_take_the_steps_and_are_then_synced(tmp_path, large, calls):
@@ -194,6 +208,14 @@ def test_day_files_and_ouch_streams_are_followed(tmp_path, calls):
         stream.flush()
         take_rounds()
         assert calls == [("start", 0, STEP)] * 2
+
+
+def test_a_capture_of_the_tape_is_followed_until_it_is_closed(tmp_path, calls):
+    with CaptureWriter(tmp_path / "day.itch") as capture:
+        capture.write([bytes(1_024)] * (STEP // 1_024))
+        capture.flush()
+        take_rounds()
+    assert (calls, len(write_behind._worker.files)) == ([("start", 0, STEP)], 0)
 
 
 def test_waiting_jobs_are_few_and_keep_no_lock(large, calls):
