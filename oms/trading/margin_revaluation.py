@@ -62,8 +62,8 @@ def revalue(state: ExchangeState) -> list[Event]:
     now_ns = state.last_time_ns
     due = [
         (security, price)
-        for symbol, security in ledger.securities.items()
-        if (price := state.listings[symbol].mark_price) != security.mark
+        for listing, security in zip(state.listing_list, ledger.securities.values(), strict=True)
+        if (price := listing.mark_price) != security.mark
         and now_ns - security.marked_ns >= ledger.revalue_ns
     ]
     if not state.rules.revalues_in_pieces:

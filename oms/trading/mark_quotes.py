@@ -104,7 +104,7 @@ def _watch_quotes(turn: StageRun, done: int) -> Stages:
 def _to_look_at(
     turn: StageRun, first: int, listings: list[Listing]
 ) -> Iterator[tuple[int, tuple[int, int]]]:
-    turn.spend(len(listings))
+    turn.spend(len(listings) * 3 // 2)
     return _unsteady(turn.state, first, listings, turn.state.last_time_ns)
 
 

@@ -145,6 +145,8 @@ Totals ladder_totals(const Ladder *ladder, const Levels *levels, uint32_t worst_
 
 uint32_t ladder_price_for(const Ladder *ladder, const Levels *levels, uint64_t shares, size_t depth)
 {
+    if (depth > 0 && ladder->best != NO_LEVEL && levels->all[ladder->best].quantity >= shares)
+        return levels->all[ladder->best].price;
     for (size_t place = ladder->count; depth > 0 && place-- > 0;) {
         const Block *block = ladder->blocks[place];
         for (size_t at = block->count; depth > 0 && at-- > 0; depth--) {
