@@ -24,7 +24,7 @@ from replicated_exchange import native
 from replicated_exchange.cluster import process_metrics
 from replicated_exchange.cluster.client import ClientRefused
 from replicated_exchange.cluster.errors import EntryFailed, NodeRemoved, Superseded
-from replicated_exchange.cluster.machine import system, versions
+from replicated_exchange.cluster.machine import priority, system, versions
 from replicated_exchange.cluster.machine.folders import working_in
 from replicated_exchange.cluster.machine.garbage import keep_buffers
 from replicated_exchange.cluster.server.small_files import write_file
@@ -153,6 +153,8 @@ def _run_until_stopped(
     # The usual soft limit of 1,024 open files exists for programs that use select().
     _, most_files = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (most_files, most_files))
+    if process.kind is POST_TRADE:
+        priority.give_way()  # its session or container keeps one full share for all its threads
     name, source = process.name, config.source or "defaults"
     log_path = config.data_dir / "log" / f"{name}.log"
     with processes.writing_to(log_path):

@@ -64,6 +64,8 @@ class Load(Market):
 async def run_throughput(load: Load) -> Facts:
     """Start an exchange, load it, reconcile. Raises LocalExchangeError."""
     async with set_up(load) as setup:
+        if load.whole:  # or the kernel writes what earlier programs have left during the load
+            await asyncio.to_thread(os.sync)
         say(f"ready: node {setup.exchange.ready['leader']} leads")
         return await _measure(setup, load)
 

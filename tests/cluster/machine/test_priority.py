@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import re
 import subprocess
 import sys
 from pathlib import Path
@@ -41,3 +42,17 @@ def test_a_helper_gives_way_to_the_processes_of_all_sessions():
 def test_a_command_leaves_the_session_of_its_terminal_as_it_is():
     expected = [NICER, os.SCHED_BATCH, os.getsid(0), own_session()]
     assert after("give_way") == expected
+
+
+def test_threads_that_start_later_get_the_short_slices():
+    in_thread = """
+import threading
+threading.Thread(target=lambda: print(pathlib.Path("/proc/thread-self/sched").read_text())).start()
+"""
+    said = subprocess.check_output(
+        [sys.executable, "-c", REPORT + in_thread, "give_way"], text=True
+    )
+    facts = dict(re.findall(r"^(\S+) +: +(\d+)$", said, re.MULTILINE))
+    assert (int(facts["policy"]), int(facts["prio"])) == (os.SCHED_BATCH, 120 + NICER)
+    if [*map(int, re.findall(r"\d+", os.uname().release))] >= [6, 12]:
+        assert int(facts["se.slice"]) == priority.SLICE_NS
