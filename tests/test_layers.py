@@ -100,7 +100,7 @@ WITH_THE_REAL_SYSTEM = (
     "cluster.machine.system.",
     # What only a service with a process of its own uses:
     *("cluster.machine.forks.", "cluster.snapshots.replay_process.", "exchange.wiring.running."),
-    *("cluster.storage.journal.", "exchange.log."),
+    *("cluster.machine.priority.", "cluster.storage.journal.", "exchange.log."),
     # Commands about the real machine, its processes and its terminal:
     *(
         "exchange.doctor.",

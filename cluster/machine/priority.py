@@ -6,10 +6,9 @@ from __future__ import annotations
 import contextlib
 import os
 import sys
+import time
 from pathlib import Path
 from typing import Final
-
-from replicated_exchange.cluster.machine import system
 
 NICENESS: Final = 5
 """A third of the share of a node. With less, snapshots and signers fall behind under full load."""
@@ -56,4 +55,4 @@ def give_way_as_helper() -> None:
             with contextlib.suppress(BlockingIOError):
                 _SESSION.write_bytes(b"%d" % NICENESS)
                 return
-            system.sleep(_SESSION_EVERY_S)
+            time.sleep(_SESSION_EVERY_S)

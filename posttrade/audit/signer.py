@@ -8,6 +8,11 @@ It is a process of its own with a low priority, which starts and ends with the n
 
 from __future__ import annotations
 
+from replicated_exchange.cluster.machine import priority
+
+if __name__ == "__main__":  # before the imports, during which its node catches up or votes
+    priority.give_way_as_helper()
+
 import fcntl
 import os
 import signal
@@ -20,7 +25,7 @@ from typing import Any, Final, TypeAlias
 
 from replicated_exchange.cluster.access import EDGE_QUERY
 from replicated_exchange.cluster.codec import pack, unpack
-from replicated_exchange.cluster.machine import priority, system
+from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.server.small_files import PRIVATE, is_missing_or_empty, write_file
 from replicated_exchange.cluster.server.tls import TlsError, client_context
 from replicated_exchange.cluster.settings import Address, TlsSettings
@@ -210,7 +215,6 @@ def _check_size(situation: Situation, tree: Tree, size: int) -> int:
 
 
 def _main() -> None:
-    priority.give_way_as_helper()
     for number in (signal.SIGINT, signal.SIGTERM):
         signal.signal(number, signal.SIG_IGN)  # this process ends with the node
     serve(socket.socket(fileno=os.dup(sys.stdin.fileno())))
