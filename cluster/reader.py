@@ -48,7 +48,7 @@ _STAY_S: Final = 2.0
 """How long a reader stays at the leader, or at a node that is behind, before it chooses again."""
 _STRAGGLERS_S: Final = 0.1
 """How long a query may continue after its survey, because canceling it closes its connection."""
-_LARGE_PIECE_EVENTS: Final = 200
+_MANY_EVENTS: Final = 200
 _LONGER_GATHERING: Final = 5
 _JUMP_EVENTS: Final = 100_000
 """When a node's last event advances this far between two pieces, it may have skipped numbers."""
@@ -77,6 +77,10 @@ class ReadBatch(NamedTuple):
     behind: int
 
 
+Piece: TypeAlias = list[ReadBatch]
+"""One or more batches that have arrived together."""
+
+
 class Extent(NamedTuple):
     """The number of the oldest event that a node has, and the position of the newest event."""
 
@@ -95,7 +99,7 @@ class EventReader:
     * `patience_s`: how long a call waits while no node serves it. It then raises Unreachable, or
       NoQuorum if some node answers. None: for ever.
     * `gather_s`: after it has reached the end of the log, the reader lets new events gather for
-      this long, and five times as long after a large piece. Few large pieces cost both sides less
+      this long, and five times as long after many events. Few large pieces cost both sides less
       than many small ones.
     * `keeps_packed`: with the compiled core, the events of a batch may be NumberedEvents
       (native/events.py) instead of a list.
@@ -140,18 +144,27 @@ class EventReader:
         """Yield the events that follow `after` (None: from the oldest one kept), up to `until`
         (None: for ever). The reader holds at most two pieces of about 2,500 events, so a slow
         consumer costs neither it nor the node any memory."""
+        async with aclosing(self.pieces(after, until)) as pieces:
+            async for piece in pieces:
+                for batch in piece:
+                    yield batch
+
+    async def pieces(
+        self, after: Position | None = None, until: Position | None = None
+    ) -> AsyncGenerator[Piece, None]:
+        """As `batches`, with one step for many small log entries."""
         search = Search(self.patience_s)
         while after is None or until is None or after.number < until.number:
             node_id, facts = await self._choose(search, after)
             try:
-                async with aclosing(self._pieces(node_id, facts, after, search)) as pieces:
+                async with aclosing(self._read_at(node_id, facts, after, search)) as pieces:
                     async for piece, last in pieces:
-                        for batch in piece:
-                            if until is not None and batch.position.number >= until.number:
-                                yield _up_to(batch, until.number)
+                        if piece:
+                            after = piece[-1].position
+                            if until is not None and after.number >= until.number:
+                                yield _up_to(piece, until.number)
                                 return
-                            after = batch.position
-                            yield batch
+                            yield piece
                         if until is not None and after is None and last >= until.number:
                             return  # the node has kept none of the events
             except ClientRefused as refused:
@@ -222,7 +235,7 @@ class EventReader:
             raise ValueError(result) if question else ClientRefused(OLDER_PROGRAM, Refusal.OLD_NODE)
         return decode_log_answer(result)
 
-    async def _pieces(
+    async def _read_at(
         self, node_id: int, facts: LogFacts, after: Position | None, search: Search
     ) -> AsyncGenerator[tuple[list[ReadBatch], int], None]:
         """Yield a node's pieces, each with the number of the node's last event, until it is time
@@ -231,7 +244,7 @@ class EventReader:
         connection = NodeConnection(partial(note_members, self._nodes, node_id))
         await self._connect(node_id, self._address_of(node_id), connection)
         leave_s = time() + _STAY_S
-        gaps, known_last = Gaps(facts.gaps), facts.last
+        gaps, known_last, gathered = Gaps(facts.gaps), facts.last, facts.last
         try:
             request = (PROTOCOL_VERSION, self._name, self._cluster_id, *self._filter, after)
             connection.send(FrameKind.READ, *request)
@@ -246,7 +259,6 @@ class EventReader:
                     connection.send(FrameKind.NEXT)  # it travels while the consumer works
                 if last - known_last > _JUMP_EVENTS:
                     gaps = Gaps((await self._query(node_id))[0].gaps)
-                is_large = last - known_last >= _LARGE_PIECE_EVENTS
                 piece, known_last = _batches_of(records, after, last, gaps), last
                 after, self.node_id = piece[-1].position if piece else after, node_id
                 yield piece, last
@@ -254,6 +266,7 @@ class EventReader:
                 if not stays:
                     return
                 if gathers:
+                    is_large, gathered = last - gathered >= _MANY_EVENTS, last
                     await asyncio.tasks.sleep(
                         self._gather_s * (_LONGER_GATHERING if is_large else 1)
                     )
@@ -452,12 +465,15 @@ def _batches_of(
     return batches
 
 
-def _up_to(batch: ReadBatch, last: int) -> ReadBatch:
-    return batch._replace(
+def _up_to(piece: Piece, last: int) -> Piece:
+    whole = [batch for batch in piece if batch.position.number < last]
+    batch = piece[len(whole)]
+    cut = batch._replace(
         events=[numbered for numbered in batch.events if numbered[0] <= last],
         position=batch.position._replace(number=last),
         behind=batch.behind + batch.position.number - last,
     )
+    return [*whole, cut]
 
 
 def _end_of(facts: LogFacts) -> Position:

@@ -91,9 +91,10 @@ class _Packed(Events, Sequence[Any]):
         """Give the items that a function of the core does not handle, each in its turn.
         `translate(events, place)` handles events from this place on, and returns where it stops."""
         place = translate(self, 0)
-        return self._left_from(place, translate) if place < len(self) else ()
+        return self.left_from(place, translate) if place < len(self) else ()
 
-    def _left_from(self, place: int, translate: Callable[[Self, int], int]) -> Iterator[Any]:
+    def left_from(self, place: int, translate: Callable[[Self, int], int]) -> Iterator[Any]:
+        """The same, after `translate` has stopped at `place`."""
         while place < len(self):
             yield self._items(place, place + 1)[0]
             place = translate(self, place + 1)

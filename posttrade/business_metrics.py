@@ -17,7 +17,7 @@ from typing import Final
 from prometheus_client.core import CounterMetricFamily, Metric
 
 from replicated_exchange import native
-from replicated_exchange.cluster.reader import Extent, Position, ReadBatch
+from replicated_exchange.cluster.reader import Extent, Piece, Position
 from replicated_exchange.native.events import NumberedEvents
 from replicated_exchange.oms.events import (
     Event,
@@ -63,22 +63,27 @@ class BusinessCounter:
         if native.IS_COMPILED:
             self._count_in_core = partial(native.core.count_business, self._of_core)
 
-    async def batches(self, after: Position | None = None) -> AsyncGenerator[ReadBatch, None]:
+    async def pieces(self, after: Position | None = None) -> AsyncGenerator[Piece, None]:
         if self._counted_through is None:
             self._counted_through = (await self._extent()).end.number
-        async with aclosing(self._source.batches(after)) as batches:
-            async for batch in batches:
-                if batch.position.number > self._counted_through:
-                    self._count(batch, self._counted_through)
-                    self._counted_through = batch.position.number
-                yield batch
+        async with aclosing(self._source.pieces(after)) as pieces:
+            async for piece in pieces:
+                if (last := piece[-1].position.number) > self._counted_through:
+                    self._count(piece, self._counted_through)
+                    self._counted_through = last
+                yield piece
 
-    def _count(self, batch: ReadBatch, counted_through: int) -> None:
-        kinds, events = self._kinds, batch.events
-        left: Iterable[tuple[int, Event]] = events
-        if type(events) is NumberedEvents and events and events.number(0) > counted_through:
-            left = events.left_by(self._count_in_core)
-        for number, event in left:
+    def _count(self, piece: Piece, counted_through: int) -> None:
+        for _, _, events, _, _ in piece:
+            if type(events) is NumberedEvents and events and events.number(0) > counted_through:
+                if (place := self._count_in_core(events, 0)) < len(events):
+                    self._add(events.left_from(place, self._count_in_core), counted_through)
+            else:
+                self._add(events, counted_through)
+
+    def _add(self, events: Iterable[tuple[int, Event]], counted_through: int) -> None:
+        kinds = self._kinds
+        for number, event in events:
             if number > counted_through:
                 kind = event[0]
                 kinds[kind] += 1

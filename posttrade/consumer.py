@@ -6,7 +6,7 @@ from abc import ABC, abstractmethod
 from collections.abc import AsyncGenerator, Collection, Sequence
 from typing import Any, Final, Protocol
 
-from replicated_exchange.cluster.reader import Position, ReadBatch
+from replicated_exchange.cluster.reader import Piece, Position, ReadBatch
 from replicated_exchange.oms.events.table import RECORDED
 from replicated_exchange.posttrade.missed_events import Missed
 
@@ -25,7 +25,7 @@ class OutOfReach(Unavailable):
 class EventSource(Protocol):
     """An EventReader, or the same with an archive behind it."""
 
-    def batches(self, after: Position | None = None) -> AsyncGenerator[ReadBatch, None]: ...
+    def pieces(self, after: Position | None = None) -> AsyncGenerator[Piece, None]: ...
 
 
 class Consumer(ABC):
@@ -43,9 +43,10 @@ class Consumer(ABC):
     most_events = 10_000
     """One `write` gets about this many events at most."""
     pause_s = 0.1
-    """The least time between two writes while the consumer is up to date."""
+    """The least time between two small writes."""
     busy_pause_s = 0.0
-    """A longer one after a write of many events, for a consumer that saves work in large writes."""
+    """After many events that reach the end of the log, the reader rests for this long, besides its
+    gathering. For a consumer that saves work in large writes."""
     keeps_packed = False
     """Whether the events of a batch may be NumberedEvents (native/events.py)."""
     reached_ns = 0

@@ -11,7 +11,7 @@ from typing import Any, Final, TypeVar
 from replicated_exchange.cluster.codec import Refusal
 from replicated_exchange.cluster.errors import ClientRefused
 from replicated_exchange.cluster.machine import system
-from replicated_exchange.cluster.reader import Position, ReadBatch
+from replicated_exchange.cluster.reader import Piece, Position, ReadBatch
 from replicated_exchange.cluster.server import bugs
 from replicated_exchange.cluster.waits import attempt, wait_at_most
 from replicated_exchange.posttrade.consumer import (
@@ -29,6 +29,8 @@ STUCK_S: Final = 20.0
 """A consumer that has not returned for this long is reported."""
 BUSY_EVENTS: Final = 200
 """A write of so many events is followed by the consumer's `busy_pause_s`."""
+_ROUND_S: Final = 0.1
+"""How long such a consumer waits for the pieces that follow at the node."""
 _LOST_HISTORY: Final = (Refusal.OTHER_HISTORY, Refusal.NOT_YET)
 _OUTAGES: Final = (Unavailable, OSError, ClientRefused)
 _OVER_A_GAP: Final = (
@@ -139,7 +141,7 @@ class ConsumerRunner:
         self.reached_ns, missed = self._consumer.reached_ns, self._skip
         if missed is not None and missed.first_event_seq == self.number + 1:
             await self._pass_over(missed)
-        waiting = _Waiting(self._consumer.most_events)
+        waiting = _Waiting(self._consumer.most_events, self._consumer.busy_pause_s)
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(self._write(waiting))
             refused = await self._read(waiting)
@@ -156,27 +158,23 @@ class ConsumerRunner:
 
     async def _read(self, waiting: _Waiting) -> ClientRefused:
         try:
-            async with contextlib.aclosing(self._source.batches(self.cursor)) as batches:
-                async for batch in batches:
-                    if not waiting.put(batch):
-                        await waiting.has_room.wait()
+            async with contextlib.aclosing(self._source.pieces(self.cursor)) as pieces:
+                async for piece in pieces:
+                    await waiting.put(piece)
         except ClientRefused as refused:
             return refused
         raise AssertionError("a source follows the log for ever")
 
     async def _write(self, waiting: _Waiting) -> None:
-        pause_s = self._consumer.pause_s
-        busy_pause_s = max(pause_s, self._consumer.busy_pause_s)
         while (batches := await waiting.take(timeout_s=LONGEST_WAIT_S)) is not None:
-            events = waiting.taken_events
             if batches:
-                self.behind = batches[-1].behind + events
+                self.behind = batches[-1].behind + waiting.taken_events
                 for piece in self._failing.pieces(batches) if self._failing else (batches,):
                     await self._write_piece(piece, batches)
             else:
                 await self._call(self._consumer.check)
             self._note_progress()
-            await waiting.pause(busy_pause_s if events >= BUSY_EVENTS else pause_s)
+            await waiting.pause(self._consumer.pause_s)
 
     async def _write_piece(self, piece: list[ReadBatch], whole: list[ReadBatch]) -> None:
         last, missed = piece[-1], self._skip
@@ -237,46 +235,60 @@ class ConsumerRunner:
 
 
 class _Waiting:
-    """The batches between reader and writer. Their number has the same limit as their events."""
+    """The batches between reader and writer. Their number has the same limit as their events.
 
-    def __init__(self, most_events: int) -> None:
-        self._most_events = most_events
+    With a `busy_pause_s`, the reader works in rounds under load. It reads to the end of the log,
+    has that written at once, and rests. Waking for a piece would cost as much as reading it.
+    """
+
+    def __init__(self, most_events: int, busy_pause_s: float) -> None:
+        self._most_events, self._busy_pause_s = most_events, busy_pause_s
         self._batches: list[ReadBatch] = []
-        self._events = self.taken_events = 0
-        """Of the waiting batches, and of the last `take`."""
+        self._events = self.taken_events = self._earlier_events = 0
+        """Of the waiting batches, of the last `take`, and of that if it has divided a round."""
         self._is_finished = False
-        self._has_some, self._is_full, self.has_room = (asyncio.Event() for _ in range(3))
+        self._has_some, self._is_due, self._has_room = (asyncio.Event() for _ in range(3))
 
-    def put(self, batch: ReadBatch) -> bool:
-        """Return whether there is room for more."""
-        if not self._batches:
-            self._has_some.set()
-        self._batches.append(batch)
-        self._events += len(batch.events)
-        if self._events < self._most_events > len(self._batches):
-            return True
-        self.has_room.clear()
-        self._is_full.set()
-        return False
+    async def put(self, piece: Piece) -> None:
+        """Return when the reader should continue."""
+        for batch in piece:
+            if not self._batches:
+                self._has_some.set()
+            self._batches.append(batch)
+            self._events += len(batch.events)
+            if not self._events < self._most_events > len(self._batches):
+                self._has_room.clear()
+                self._is_due.set()
+                await self._has_room.wait()
+        is_busy = self._earlier_events + self._events >= BUSY_EVENTS
+        if self._busy_pause_s and is_busy and not piece[-1].behind:
+            self._is_due.set()
+            await asyncio.tasks.sleep(self._busy_pause_s)
 
     def finish(self) -> None:
         self._is_finished = True
         self._has_some.set()
-        self._is_full.set()
+        self._is_due.set()
 
     async def take(self, timeout_s: float) -> list[ReadBatch] | None:
         """All waiting batches; [] after the timeout; None after the last one."""
         if not self._is_finished:
             await wait_at_most(self._has_some, timeout_s)
+        if self._is_in_round():
+            await self.pause(_ROUND_S)
         self.taken_events = self._events
+        self._earlier_events = self._events if self._is_in_round() else 0
         batches, self._batches, self._events = self._batches, [], 0
         if self._is_finished:
             return batches or None
         self._has_some.clear()
-        self._is_full.clear()
-        self.has_room.set()
+        self._is_due.clear()
+        self._has_room.set()
         return batches
+
+    def _is_in_round(self) -> bool:
+        return bool(self._busy_pause_s and self._batches and self._batches[-1].behind)
 
     async def pause(self, seconds: float) -> None:
         """Let batches accumulate, unless enough wait."""
-        await wait_at_most(self._is_full, seconds)
+        await wait_at_most(self._is_due, seconds)

@@ -8,7 +8,7 @@ from typing import Any
 
 from replicated_exchange.cluster.codec import Refusal
 from replicated_exchange.cluster.errors import ClientRefused
-from replicated_exchange.cluster.reader import EventReader, Position, ReadBatch
+from replicated_exchange.cluster.reader import EventReader, Piece, Position
 from replicated_exchange.cluster.settings import Address
 
 
@@ -25,23 +25,23 @@ class SiteReader(EventReader):
         super().__init__(name, nodes, **options)
         self._own = EventReader(name, own, **options)
 
-    async def batches(
+    async def pieces(
         self, after: Position | None = None, until: Position | None = None
-    ) -> AsyncGenerator[ReadBatch, None]:
+    ) -> AsyncGenerator[Piece, None]:
         while True:
             try:
-                async with aclosing(self._own.batches(after, until)) as batches:
-                    async for batch in batches:
-                        after = batch.position
-                        yield batch
+                async with aclosing(self._own.pieces(after, until)) as pieces:
+                    async for piece in pieces:
+                        after = piece[-1].position
+                        yield piece
                 return
             except ClientRefused as refused:
                 if refused.code is not Refusal.NOT_KEPT:
                     raise
                 before, end = after, until or (await self.extent()).end
-                async with aclosing(super().batches(after, end)) as batches:
-                    async for batch in batches:
-                        after = batch.position
-                        yield batch
+                async with aclosing(super().pieces(after, end)) as pieces:
+                    async for piece in pieces:
+                        after = piece[-1].position
+                        yield piece
                 if after == before:
                     raise

@@ -268,7 +268,7 @@ async def _under_known_rules(
 
 async def _serve_once(config: Config, process: Process, make: Factory, stop: asyncio.Event) -> bool:
     """Run a service once; returns True if it returned by itself."""
-    if process.kind in (FIX, DROP_COPY) and system.owns_process():
+    if process.kind in (FIX, DROP_COPY, POST_TRADE) and system.owns_process():
         keep_buffers()
     try:
         service: Any = make()

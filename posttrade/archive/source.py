@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final
 
 from replicated_exchange.cluster.codec import Refusal
 from replicated_exchange.cluster.errors import ClientRefused
-from replicated_exchange.cluster.reader import EventReader, Position, ReadBatch
+from replicated_exchange.cluster.reader import EventReader, Piece, Position, ReadBatch
 from replicated_exchange.posttrade.archive.history import history
 from replicated_exchange.posttrade.consumer import Unavailable
 from replicated_exchange.posttrade.same_history import is_foreign, is_of_a_copy, of_a_copy
@@ -30,28 +30,28 @@ class ArchiveThenNodes:
     ) -> None:
         self._open_archive, self._reader, self._kinds = open_archive, reader, kinds
 
-    async def batches(self, after: Position | None = None) -> AsyncGenerator[ReadBatch, None]:
-        """As EventReader.batches; also raises Unavailable and OSError."""
+    async def pieces(self, after: Position | None = None) -> AsyncGenerator[Piece, None]:
+        """As EventReader.pieces; also raises Unavailable and OSError."""
         while True:
             try:
-                async with aclosing(self._reader.batches(after or Position())) as of_nodes:
-                    async for batch in of_nodes:
-                        after = batch.position
-                        yield batch
+                async with aclosing(self._reader.pieces(after or Position())) as of_nodes:
+                    async for piece in of_nodes:
+                        after = piece[-1].position
+                        yield piece
             except ClientRefused as refused:
                 if refused.code is not Refusal.NOT_KEPT:
                     raise
                 before = after
                 async with aclosing(self._archived(after)) as archived:
-                    async for batch in archived:
-                        after = batch.position
-                        yield batch
+                    async for piece in archived:
+                        after = piece[-1].position
+                        yield piece
                 if after is None:  # the archive is empty, and will start where the nodes do
                     after = Position(number=(await self._reader.extent()).first - 1)
                 elif after == before:
                     raise
 
-    async def _archived(self, after: Position | None) -> AsyncGenerator[ReadBatch, None]:
+    async def _archived(self, after: Position | None) -> AsyncGenerator[Piece, None]:
         gaps, (_, end) = await self._reader.gaps(), await self._reader.extent()
         archive = await asyncio.to_thread(self._open_archive)
         await check_archive(
@@ -59,8 +59,9 @@ class ArchiveThenNodes:
         )
         batches = archive.batches(after, self._kinds, gaps)
         while piece := await asyncio.to_thread(_take, batches):
-            for batch in piece:
-                yield batch._replace(behind=gaps.count(batch.position.number, end.number))
+            yield [
+                one._replace(behind=gaps.count(one.position.number, end.number)) for one in piece
+            ]
 
 
 async def check_archive(nodes: EventReader, location: str, segments: Sequence[Manifest]) -> None:

@@ -48,6 +48,7 @@ class HistoryWriter(SkippingConsumer):
     kinds = KINDS
     most_events = 20_000
     pause_s = 1.0
+    busy_pause_s = 1.0
     keeps_packed = True
 
     def __init__(

@@ -11,7 +11,7 @@ from typing import Any, Final
 from replicated_exchange.cluster.codec import Refusal
 from replicated_exchange.cluster.errors import ClientRefused
 from replicated_exchange.cluster.gaps import SHARD_NUMBERS, Gap
-from replicated_exchange.cluster.reader import EventReader, Position, ReadBatch
+from replicated_exchange.cluster.reader import EventReader, Piece, Position, ReadBatch
 from replicated_exchange.oms.accounts.corporate_action_entitlements import ActionKind
 from replicated_exchange.oms.events import (
     CorporateActionApplied,
@@ -297,16 +297,16 @@ class NewEvents:
     def __init__(self, source: EventSource, reader: EventReader) -> None:
         self._source, self._reader = source, reader
 
-    async def batches(self, after: Position | None = None) -> AsyncGenerator[ReadBatch, None]:
+    async def pieces(self, after: Position | None = None) -> AsyncGenerator[Piece, None]:
         if after is None:
             after = (await self._reader.extent()).end
-            yield ReadBatch(0, 0, [], after, 0)
+            yield [ReadBatch(0, 0, [], after, 0)]
         while True:
             try:
-                async with aclosing(self._source.batches(after)) as batches:
-                    async for batch in batches:
-                        after = batch.position
-                        yield batch
+                async with aclosing(self._source.pieces(after)) as pieces:
+                    async for piece in pieces:
+                        after = piece[-1].position
+                        yield piece
             except ClientRefused as refused:
                 if refused.code not in (Refusal.OTHER_HISTORY, Refusal.NOT_YET, Refusal.NOT_KEPT):
                     raise

@@ -5,7 +5,7 @@ from __future__ import annotations
 import weakref
 from bisect import bisect_right
 from collections import defaultdict
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from enum import IntEnum
 from functools import partial
@@ -230,7 +230,7 @@ class Mapper:
             if type(events) is NumberedEvents:
                 if (place := self._take_frequent(time_ns, events, 0)) == len(events):
                     continue
-                left = self._left_from(time_ns, events, place)
+                left = events.left_from(place, partial(self._take_frequent, time_ns))
             for seq, event in left:
                 kind = event[0]
                 if kind not in KINDS:
@@ -326,13 +326,6 @@ class Mapper:
         if stop > place:
             self._changes.last_event = events.number(stop - 1), time_ns
         return stop
-
-    def _left_from(
-        self, time_ns: int, events: NumberedEvents, place: int
-    ) -> Iterator[tuple[int, Event]]:
-        while place < len(events):
-            yield events.number(place), unpack(events.packed(place, place + 1))[0]
-            place = self._take_frequent(time_ns, events, place + 1)
 
     def _answer(self, question: bytes) -> bytes:
         """The columns that the core asks for. `name` is an account or a session."""

@@ -11,7 +11,7 @@ from replicated_exchange.cluster.codec import Refusal
 from replicated_exchange.cluster.errors import ClientRefused
 from replicated_exchange.cluster.gaps import Gaps
 from replicated_exchange.cluster.machine import system
-from replicated_exchange.cluster.reader import EventReader, Position, ReadBatch
+from replicated_exchange.cluster.reader import EventReader, Piece, Position
 from replicated_exchange.oms.queries import catalog
 from replicated_exchange.posttrade.consumer import EventSource
 from replicated_exchange.posttrade.dates import ZoneChanges, changes_at
@@ -72,7 +72,7 @@ class StoreSource:
     ) -> None:
         self._source, self._nodes, self._writer, self._opening = source, nodes, writer, opening
 
-    async def batches(self, after: Position | None = None) -> AsyncGenerator[ReadBatch, None]:
+    async def pieces(self, after: Position | None = None) -> AsyncGenerator[Piece, None]:
         writer = self._writer
         writer.gaps = await self._nodes.gaps()
         writer.expect_exchange(self._nodes.cluster_id)
@@ -84,10 +84,10 @@ class StoreSource:
         is_empty, start = after is None, after or Position()
         for cursor in (start, None):
             try:
-                async with aclosing(self._source.batches(cursor)) as batches:
-                    async for batch in batches:
+                async with aclosing(self._source.pieces(cursor)) as pieces:
+                    async for piece in pieces:
                         is_empty = False
-                        yield batch
+                        yield piece
                 return
             except ClientRefused as refused:
                 if refused.code is not Refusal.NOT_KEPT:

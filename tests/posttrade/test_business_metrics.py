@@ -39,7 +39,7 @@ TOTALS = {
 
 
 class Log:
-    """Has the first `last` events, and gives them in batches of `size`."""
+    """Has the first `last` events, and gives them in pieces of `size`."""
 
     def __init__(self, last, size=3):
         self.last, self.size = last, size
@@ -47,17 +47,17 @@ class Log:
     async def extent(self):
         return Extent(1, Position(number=self.last))
 
-    async def batches(self, after=None):
+    async def pieces(self, after=None):
         numbered = list(enumerate(EVENTS, 1))[after.number if after else 0 : self.last]
         for start in range(0, len(numbered), self.size):
             events = numbered[start : start + self.size]
-            yield ReadBatch(1, 0, events, Position(number=events[-1][0]), 0)
+            parts = filter(None, (events[:1], events[1:]))
+            yield [ReadBatch(1, 0, part, Position(number=part[-1][0]), 0) for part in parts]
 
 
 async def read(counter, after=0):
-    return [
-        each async for batch in counter.batches(Position(number=after)) for each in batch.events
-    ]
+    pieces = counter.pieces(Position(number=after))
+    return [each async for piece in pieces for batch in piece for each in batch.events]
 
 
 def totals(counter):

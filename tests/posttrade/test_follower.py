@@ -25,7 +25,7 @@ class Log:
     def __init__(self, last, first=1):
         self.first, self.last, self.given = first, last, 0
 
-    async def batches(self, after=None):
+    async def pieces(self, after=None):
         start = after.number + 1 if after else self.first
         if start > self.last + 1:
             raise ClientRefused("beyond the end", Refusal.NOT_YET)
@@ -33,7 +33,7 @@ class Log:
             raise ClientRefused("deleted", Refusal.NOT_KEPT)
         for number in range(start, self.last + 1):
             self.given = number
-            yield ReadBatch(number, 0, [(number, ())], Position(0, 1, number), self.last - number)
+            yield [ReadBatch(number, 0, [(number, ())], Position(0, 1, number), self.last - number)]
         await asyncio.Event().wait()
 
 
@@ -93,19 +93,39 @@ async def test_failures_before_and_after_a_commit_lose_and_double_nothing(seed):
     assert follower.failures > 5
 
 
-@pytest.mark.parametrize(("events", "long_pauses"), [(4, 0), (5, 1)])
-async def test_a_large_write_is_followed_by_the_longer_pause(monkeypatch, events, long_pauses):
-    pauses, consumer = [], Rows()
-    consumer.busy_pause_s = 0.002
+class Rounds:
+    """Grows twice by `events`, each of which arrives by itself."""
 
-    async def pause(_, seconds):
-        pauses.append(seconds)
+    def __init__(self, events):
+        self.events, self.given = events, 0
 
+    async def pieces(self, _):
+        for number in range(1, 2 * self.events + 1):
+            await asyncio.sleep(0)
+            self.given, behind = number, -number % self.events
+            yield [ReadBatch(number, 0, [(number, ())], Position(0, 1, number), behind)]
+        await asyncio.Event().wait()
+
+
+@pytest.mark.parametrize(("events", "writes"), [(5, [5]), (12, [10, 2])])
+async def test_many_events_are_written_at_once_and_the_reader_rests(monkeypatch, events, writes):
+    sizes, consumer, log = [], Rows(), Rounds(events)
+    consumer.pause_s = consumer.busy_pause_s = 60
+    consumer.write = lambda batches: sizes.append(len(batches))
     monkeypatch.setattr(module, "BUSY_EVENTS", 5)
-    monkeypatch.setattr(module._Waiting, "pause", pause)
-    async with following(consumer, Log(events)):
-        await wait_for(lambda: consumer.rows and len(pauses) > 2, "it has paused", 10)
-    assert pauses.count(0.002) == long_pauses
+    monkeypatch.setattr(module, "_ROUND_S", 60)
+    async with following(consumer, log) as follower:
+        await wait_for(lambda: follower.number >= events, "the round is written", 10)
+    assert (sizes, log.given) == (writes, events)
+
+
+@pytest.mark.parametrize(("events", "busy_pause_s"), [(4, 60), (5, 0.001)])
+async def test_the_reader_continues_after_few_events_or_a_rest(monkeypatch, events, busy_pause_s):
+    consumer = Rows()
+    consumer.busy_pause_s = busy_pause_s
+    monkeypatch.setattr(module, "BUSY_EVENTS", 5)
+    async with following(consumer, Rounds(events)):
+        await wait_for(lambda: len(consumer.rows) == 2 * events, "all are written", 10)
 
 
 async def test_a_slow_consumer_stops_the_reading_and_is_reported(monkeypatch):

@@ -23,6 +23,9 @@ from replicated_exchange.oms.calendar import Calendar
 from replicated_exchange.oms.events import EventKind, SystemEventCode
 from replicated_exchange.posttrade.archive.draft import Draft
 from replicated_exchange.posttrade.archive.manifest import EVENTS
+from replicated_exchange.posttrade.archive.source import ArchiveThenNodes
+from replicated_exchange.posttrade.business_metrics import BusinessCounter
+from replicated_exchange.posttrade.follower import _Waiting
 from replicated_exchange.posttrade.surveillance.books import Book
 
 ENTRIES = 200
@@ -99,6 +102,24 @@ def test_the_picture_of_an_alert_runs_no_python_for_a_change_of_the_book():
     for number in range(1, ENTRIES):
         book.change(number, number, number, 100)
     assert calls_of(lambda: book.picture((1, 1), (ENTRIES, ENTRIES))) < 50
+
+
+@compiled
+def test_the_way_to_a_consumer_runs_no_python_for_an_entry():
+    numbers = range(1, ENTRIES)
+    piece = packed([ReadBatch(n, START_NS, [(n, added(n))], Position(0, 1, n), 0) for n in numbers])
+
+    async def pieces(_):
+        yield piece
+
+    async def read():
+        await waiting.put(await anext(source))
+
+    counter = BusinessCounter(ArchiveThenNodes(None, SimpleNamespace(pieces=pieces), ()), None)
+    counter._counted_through, source, waiting = 0, counter.pieces(), _Waiting(ENTRIES, 0)
+    assert calls_of(lambda: list(read().__await__())) < 30
+    assert (waiting._batches, sum(counter._of_core)) == (piece, len(piece))
+    list(source.aclose())
 
 
 RECORDS = [Record(n, 1, START_NS + n * 10**9, n, 1, pack([added(n)])) for n in range(1, ENTRIES)]

@@ -193,9 +193,9 @@ async def _check_readable(config: Config, first_seq: int, what: str) -> None:
     try:
         async with (
             asyncio.timeout(_PATIENCE_S),
-            aclosing(source.batches(Position(number=first_seq - 1))) as batches,
+            aclosing(source.pieces(Position(number=first_seq - 1))) as pieces,
         ):
-            await anext(batches)
+            await anext(pieces)
     except ClientRefused as refused:
         problem = f"{what} starts with event {first_seq}, which cannot be read again"
         raise Failed(f"{problem} ({refused})") from None

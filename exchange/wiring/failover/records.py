@@ -17,7 +17,7 @@ from prometheus_client import CollectorRegistry, generate_latest
 
 from replicated_exchange.cluster.codec import Refusal
 from replicated_exchange.cluster.errors import ClientRefused
-from replicated_exchange.cluster.reader import Position, ReadBatch
+from replicated_exchange.cluster.reader import Piece, Position
 from replicated_exchange.cluster.server import bugs
 from replicated_exchange.cluster.sites.reader import SiteReader
 from replicated_exchange.exchange.active_rules import RulesCheck
@@ -52,11 +52,11 @@ class _WithoutGap:
     def __init__(self, source: EventSource, process: Process) -> None:
         self._source, self._gap = source, _GAP.format(process.name)
 
-    async def batches(self, after: Position | None = None) -> AsyncGenerator[ReadBatch, None]:
+    async def pieces(self, after: Position | None = None) -> AsyncGenerator[Piece, None]:
         try:
-            async with aclosing(self._source.batches(after or Position())) as batches:
-                async for batch in batches:
-                    yield batch
+            async with aclosing(self._source.pieces(after or Position())) as pieces:
+                async for piece in pieces:
+                    yield piece
         except ClientRefused as refused:
             if refused.code is Refusal.NOT_KEPT:
                 raise Unavailable(self._gap) from refused

@@ -298,19 +298,19 @@ class RestoredLog:
     async def gaps(self):
         return Gaps([(5, 1_000)])
 
-    async def batches(self, after):
+    async def pieces(self, after):
         (await self.gaps()).check_event(after.number)
         if after.number < 2:
             raise ClientRefused("event 2 is deleted", Why.NOT_KEPT)
-        yield ReadBatch(after.number, 0, [], Position(0, 2, 1_000), 0)
+        yield [ReadBatch(after.number, 0, [], Position(0, 2, 1_000), 0)]
 
 
 async def test_the_source_passes_a_restore_but_never_skips_deleted_events():
     source = NewEvents(RestoredLog(), RestoredLog())
-    async with contextlib.aclosing(source.batches(Position(0, 1, 9))) as batches:
-        assert (await anext(batches)).log_index == 5
+    async with contextlib.aclosing(source.pieces(Position(0, 1, 9))) as pieces:
+        assert (await anext(pieces))[0].log_index == 5
     with pytest.raises(ClientRefused, match="exchange users notifications skip"):
-        await anext(source.batches(Position(0, 1, 1)))
+        await anext(source.pieces(Position(0, 1, 1)))
 
 
 def test_only_a_restore_of_the_file_warns_of_deleted_destinations():

@@ -336,11 +336,14 @@ class Nodes:
             if until is None or batch.position.number <= until.number:
                 yield batch
 
+    async def pieces(self, after):
+        yield [batch async for batch in self.batches(after)]
+
 
 def follow(location, nodes):
     async def read(writer):
         source = StoreSource(nodes, nodes, writer)
-        return [batch async for batch in source.batches(writer.open())]
+        return [batch async for piece in source.pieces(writer.open()) for batch in piece]
 
     with closing(StoreWriter(location, ZONE)) as writer:
         writer.write(asyncio.run(read(writer)))
