@@ -28,13 +28,6 @@ _TEXT_COLUMNS: Final = frozenset(
 )
 
 
-STRIPE_BITS: Final = 17
-STRIPES: Final = 64
-"""Clients choose random names, such as UUIDs, so each order would change another page of an index.
-In SQLite an index of names therefore starts with a stripe, which changes every 2**STRIPE_BITS
-events. A write changes only that stripe, and a search takes one step in each (a skip-scan)."""
-
-
 @dataclass(frozen=True, eq=False)
 class Table:
     """A table. In PostgreSQL a table `is_daily` has one partition for each day, and the day is part
@@ -244,8 +237,6 @@ def create_table(table: Table, dialect: Dialect) -> Iterator[str]:
         if not is_sqlite and table.is_daily:
             names = names.removeprefix("day, ")  # a partition has one day
         name = f"{table.name}_by_{names.replace(', ', '_')}"
-        if is_sqlite and names.endswith("cl_ord_id"):
-            names = f"(event_seq >> {STRIPE_BITS}) % {STRIPES}, {names}"
         yield f"CREATE INDEX {name} ON {table.name} ({names}){where}{condition}"
 
 
@@ -285,6 +276,6 @@ MIGRATIONS: Final[tuple[Callable[[Dialect], Iterator[str]], ...]] = (
     _allocations_of_version_5,
 )
 """Entry N gives the statements that make version N + 1 of version N. The writer runs the missing
-ones in one transaction, and then creates the views again. The tables of a released entry never
+ones in one transaction, and then creates the views again. The statements of a released entry never
 change, so a later table or column gets an entry of its own."""
 VERSION: Final = len(MIGRATIONS)

@@ -201,17 +201,13 @@ class Sqlite(Database):
 
     def advise_planner(self) -> None:
         """Fixed statistics of a large store, since ANALYZE would read all of it. With them, a query
-        that names no day still uses an index that starts with the day, once for each day, and
-        likewise for stripes. They claim only two small stripes, so that a name wins over an
-        account, and a whole day is read by stripes, whose rows lie close together."""
+        that names no day still uses an index that starts with the day, once for each day."""
         self.execute("ANALYZE sqlite_master")  # creates sqlite_stat1
         self.execute(f"DELETE FROM sqlite_stat1 WHERE tbl IN {_LARGE}")
-        query = "SELECT tbl_name, name, sql LIKE '%>>%' FROM sqlite_master WHERE type = 'index'"
-        for table, index, has_stripes in list(self.rows(query)):
-            has_days, has_names = "_by_day_" in index, index.endswith("cl_ord_id")
-            if table in _LARGE and (has_days or (has_names and has_stripes)):
-                parts = " 5000000" + " 20000" * has_days if has_stripes else " 100000"
-                rows = f"10000000{parts} {1 if has_names else 100}"
+        indexes = list(self.rows("SELECT tbl_name, name FROM sqlite_master WHERE type = 'index'"))
+        for table, index in indexes:
+            if table in _LARGE and "_by_day_" in index:
+                rows = f"10000000 100000 {1 if index.endswith('cl_ord_id') else 100}"
                 self.execute("INSERT INTO sqlite_stat1 VALUES (?, ?, ?)", (table, index, rows))
         self.execute("ANALYZE sqlite_master")  # reads it
 

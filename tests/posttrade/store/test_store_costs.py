@@ -31,30 +31,15 @@ def prepared(location):
 
 
 def named_rows(table, numbers):
-    """Orders or replaces with random names. A stripe has 512 of them."""
+    """Orders or replaces with random names. Their events lie far apart, as on a busy day."""
     chance, blanks = Random(numbers.start), ["" if each == "text" else 0 for each in table.types]
     for number in numbers:
-        given = {"order_id": number, "event_seq": number << schema.STRIPE_BITS - 9, "kind": 4}
+        given = {"order_id": number, "event_seq": number << 12, "kind": 4}
         given |= dict.fromkeys(("cl_ord_id", "first_cl_ord_id"), chance.randbytes(18).hex())
         yield tuple(map(given.get, table.columns, blanks))
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize("table", [schema.ORDERS, schema.ORDER_EVENTS], ids=lambda each: each.name)
-def test_random_names_change_as_few_pages_in_ten_times_the_rows(in_sqlite, table):
-    def pages(rows):
-        with prepared(in_sqlite()) as database:
-            for numbers in range(rows), range(rows, rows + 200):
-                database.one("PRAGMA wal_checkpoint(TRUNCATE)")
-                database.begin()
-                database.insert(table, named_rows(table, numbers))
-                database.commit()
-            return database.one("PRAGMA wal_checkpoint")[1]
-
-    assert pages(10_240) <= 1.25 * pages(1_024) < 30
-
-
-def test_a_search_for_a_name_reads_no_other_rows_even_after_an_early_analyze(in_sqlite):
+def test_a_search_for_a_name_takes_one_step_in_a_day_even_after_an_early_analyze(in_sqlite):
     tables, location = (schema.ORDERS, schema.ORDER_EVENTS), in_sqlite()
     with prepared(location) as database:
         for table in tables:
@@ -77,9 +62,7 @@ def test_a_search_for_a_name_reads_no_other_rows_even_after_an_early_analyze(in_
             steps = count()
             db.set_progress_handler(lambda steps=steps: next(steps) < 0, 1)
             assert db.execute(f"SELECT order_id FROM {rows}", name).fetchall() == [(3000,)]
-            assert next(steps) < 1_000, rows
-        (plan,) = db.execute("EXPLAIN QUERY PLAN SELECT * FROM orders WHERE day = 0")
-        assert "orders_by_day_first_cl_ord_id" in plan[3], "a whole day is read by stripes"
+            assert next(steps) < 100, rows
 
 
 def trading(writes, size, behind=0):
