@@ -325,7 +325,7 @@ KINDS: Final = (
     ),
     Kind(
         "the next segment of the archive",
-        ("posttrade/archive/*.*", "posttrade/archive/draft/*"),
+        ("posttrade/archive/*.*", "posttrade/archive/draft*/*"),
         Format.UNCHECKED,
         *(Backup.LEFT_OUT, Restore.KEPT, Rescue.KEPT, Reset.SET_ASIDE),
     ),

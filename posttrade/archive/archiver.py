@@ -2,7 +2,7 @@
 
 It follows the events into a draft. When the draft is due, it fetches the commands, the snapshot and
 the feed messages that belong to those events, uploads the segment, and reports the new end to the
-nodes. The archive itself is the only record of the cursor.
+nodes. Meanwhile it starts the next draft. The archive itself is the only record of the cursor.
 """
 
 from __future__ import annotations
@@ -13,6 +13,7 @@ import json
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from datetime import tzinfo
+from functools import partial
 from pathlib import Path
 from typing import Any, Final, NamedTuple, TypeAlias, TypeVar
 
@@ -45,6 +46,7 @@ from replicated_exchange.posttrade.archive.manifest import (
     SNAPSHOT,
     Manifest,
 )
+from replicated_exchange.posttrade.archive.read_ahead import BUSY_POLL_S, ReadAhead
 from replicated_exchange.posttrade.archive.reading import Archive
 from replicated_exchange.posttrade.consumer import Unavailable
 from replicated_exchange.posttrade.dates import changes_at, with_changes
@@ -56,8 +58,6 @@ Supplement: TypeAlias = Callable[[int, int], Awaitable[dict[str, bytes]]]
 Unavailable."""
 
 _POLL_S: Final = 0.25
-_BUSY_POLL_S: Final = 0.75
-"""After BUSY_EVENTS, so that most pieces are full."""
 _REPORT_EVERY_S: Final = 1.0
 _STAY_S: Final = 10.0
 """How long the archive reads from a node that is no level follower, before it chooses again."""
@@ -108,6 +108,10 @@ class Archiver:
         self._supplements = supplements
         self._drafts, self._noted = settings.folder / "draft", settings.folder / "last-part.json"
         self._thread = system.executor(1, self.name)
+        self._ahead_thread = system.executor(1, "archive_ahead")
+        self._ahead_folders = [settings.folder / name for name in ("draft-a", "draft-b")]
+        """They take turns, because the draft that is being completed may have its events in one."""
+        self._ahead: ReadAhead | None = None
         self._last: Manifest | None = None
         self._first_event = 0
         self._last_own: Manifest | None = None
@@ -118,11 +122,12 @@ class Archiver:
 
     def facts(self) -> dict[str, Any]:
         last = self._last
+        ahead, behind = (self._ahead.events, self._ahead.behind) if self._ahead else (0, 0)
         return {
             "event_seq": last.last_event if last else 0,
-            "behind": self._behind,
-            "drafted": self._drafted,
-            "drafted_event_seq": max(self._drafted_seq, last.last_event if last else 0),
+            "behind": behind if ahead else self._behind,
+            "drafted": self._drafted + ahead,
+            "drafted_event_seq": max(self._drafted_seq + ahead, last.last_event if last else 0),
             "failures": self._failures,
             "first_event_seq": self._first_event,
             "parts": last.number if last else 0,
@@ -133,6 +138,7 @@ class Archiver:
         while True:
             try:
                 if archive is None:
+                    await self._discard_ahead()
                     archive = await self._call(self._open)
                 await self._archive_segment(archive)
                 continue
@@ -146,7 +152,20 @@ class Archiver:
             self._wait_s = min(2 * self._wait_s, LONGEST_WAIT_S)
 
     async def close(self) -> None:
-        await asyncio.to_thread(self._thread.shutdown)
+        self._close_ahead()
+        for thread in self._thread, self._ahead_thread:
+            await asyncio.to_thread(thread.shutdown)
+
+    def _close_ahead(self) -> None:
+        ahead, self._ahead = self._ahead, None
+        if ahead is not None:
+            ahead.close()
+
+    async def _discard_ahead(self) -> None:
+        """Also delete what a killed process has left."""
+        self._close_ahead()
+        for folder in self._ahead_folders:
+            await asyncio.get_running_loop().run_in_executor(self._ahead_thread, discard, folder)
 
     async def _call(self, method: Callable[..., _Result], *arguments: Any) -> _Result:
         return await asyncio.get_running_loop().run_in_executor(self._thread, method, *arguments)
@@ -228,20 +247,36 @@ class Archiver:
         until_index = 0 if self._nodes_with_next_commands(holdings) else oldest
         _, zone, part_bytes, part_after_s, *_ = self._settings
         calendar = with_changes(Calendar(zone), await changes_at(self._nodes))
-        limits = part_bytes, part_after_s, until_index
-        draft = await self._call(Draft, self._drafts, calendar, *limits)
-        self._drafted = 0
+        first, limits = max(after + 1, holding.facts.first), (part_bytes, part_after_s)
+        begun = self._ahead.take(leader, first - 1) if self._ahead and not until_index else None
+        self._close_ahead()
+        draft = begun or await self._call(Draft, self._drafts, calendar, *limits, until_index)
         try:
-            await self._gather(draft, leader, holding, max(after + 1, holding.facts.first))
-            await self._seal(archive, draft, leader, after)
+            self._drafted, first = draft.events, first + draft.events
+            if begun:
+                self._drafted_seq, holding = first - 1, _best(holdings, first)
+                await self._call(draft.continue_in, self._drafts)
+            node_id = await self._gather(draft, leader, holding, first)
+            async with self._read_ahead(draft, leader).reading(self._nodes, node_id):
+                await self._seal(archive, draft, leader, after)
+                await self._call(self._upload, archive)
         finally:
             self._thread.submit(draft.close)
-        await self._call(self._upload, archive)
         self._note_progress()
         await self._report()
         if draft.ends_day or draft.day != date_text(draft.calendar.date_of(system.time_ns())):
             with suppress(NodeFailure):  # the next day then starts with fewer commands of this one
                 await self._nodes.mark(holding.node_id)
+
+    def _read_ahead(self, draft: Draft, leader: LogFacts) -> ReadAhead:
+        assert draft.first is not None, "a draft without events is never due"
+        self._drafted = draft.events
+        self._drafted_seq = draft.first.first_event_seq + draft.events - 1
+        self._ahead_folders.reverse()
+        limits = self._settings.part_bytes, self._settings.part_after_s
+        new_draft = partial(Draft, self._ahead_folders[0], draft.calendar, *limits)
+        self._ahead = ReadAhead(new_draft, self._ahead_thread, leader, self._drafted_seq)
+        return self._ahead
 
     async def _admit(self, archive: Archive, leader: LogFacts, after: int) -> None:
         is_due = not after or any(resumed > after for _, resumed in leader.gaps)
@@ -318,8 +353,8 @@ class Archiver:
         same_time = event_seq < segment.last_event or records[0].time_ns == segment.last_time_ns
         return same_time and records[0].term == segment.epoch_of(event_seq)
 
-    async def _gather(self, draft: Draft, leader: LogFacts, holding: Holding, first: int) -> None:
-        """Fill a draft with events until it is due."""
+    async def _gather(self, draft: Draft, leader: LogFacts, holding: Holding, first: int) -> int:
+        """Fill a draft with events until it is due. Return the node that was read last."""
         node_id, chosen_s, polled = holding.node_id, system.monotonic(), first
         while True:
             facts, records = await self._nodes.records(node_id, first)
@@ -328,8 +363,8 @@ class Archiver:
                 raise NodeFailure(f"node {node_id} is behind, or has been restored")
             if records:
                 if not await self._call(draft.add_events, records):
-                    return
-                self._drafted += sum(one.events for one in records)
+                    return node_id
+                self._drafted = draft.events
                 first = records[-1].first_event_seq + records[-1].events
             self._drafted_seq = first - 1
             self._behind = Gaps(facts.gaps).count(first - 1, facts.last)
@@ -340,9 +375,9 @@ class Archiver:
                 is_wanted = draft.first and draft.first.first_event_seq <= self._flush_through
                 ends_copy = draft.first and self._last_own is not self._last
                 if is_wanted or ends_copy or draft.is_due(system.time_ns()):
-                    return
+                    return node_id
                 is_busy, polled = first - polled >= BUSY_EVENTS, first
-                await asyncio.tasks.sleep(_BUSY_POLL_S if is_busy else _POLL_S)
+                await asyncio.tasks.sleep(BUSY_POLL_S if is_busy else _POLL_S)
             if facts.standing is not Standing.FOLLOWS and system.monotonic() - chosen_s > _STAY_S:
                 _, holdings = await self._nodes.holdings()
                 node_id, chosen_s = _best(holdings, first).node_id, system.monotonic()

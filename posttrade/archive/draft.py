@@ -80,19 +80,30 @@ class Draft:
         longest_s: int,
         until_index: int = 0,
     ) -> None:
-        discard(folder)
-        make_folder(folder.parent)
-        folder.mkdir()
+        self.continue_in(folder)
         self.first: Record | None = None
         self.last: Record | None = None
         self.day = ""
         self.ends_day = False
         self.epochs: list[tuple[int, int]] = []
         self.actions = Actions()
-        self._folder, self.calendar = folder, calendar
+        self.calendar = calendar
         self._most_bytes, self._longest_s, self._until_index = most_bytes, longest_s, until_index
         self._date = self._end_ns = 0
         self._outputs: dict[str, _Output] = {}
+
+    def continue_in(self, folder: Path) -> None:
+        """Replace whatever this folder has. Files that are open move there in `complete`."""
+        discard(folder)
+        make_folder(folder.parent)
+        folder.mkdir()
+        self.folder = folder
+
+    @property
+    def events(self) -> int:
+        """Their numbers have no gap."""
+        first, last = self.first, self.last
+        return last.first_event_seq + last.events - first.first_event_seq if first and last else 0
 
     def size_of(self, name: str) -> int:
         """The bytes of a file before compression."""
@@ -172,7 +183,7 @@ class Draft:
     def write(self, name: str, data: bytes) -> None:
         """Append bytes to a file of the segment."""
         if name not in self._outputs:
-            self._outputs[name] = _Output(self._folder / f"{len(self._outputs)}.tmp")
+            self._outputs[name] = _Output(self.folder / f"{len(self._outputs)}.tmp")
         self._outputs[name].file.write(data)
         self._outputs[name].size += len(data)
 
@@ -190,8 +201,8 @@ class Draft:
                 system.sync(file.fileno())
             digest, size = sha256_of(path), path.stat().st_size
             files[name] = Stored(file_key(manifest, name, digest), size, digest, output.size)
-            path.rename(self._folder / Path(files[name].key).name)
-        write_file(self._folder / _COMPLETE, dataclasses.replace(manifest, files=files).encode())
+            path.rename(self.folder / Path(files[name].key).name)
+        write_file(self.folder / _COMPLETE, dataclasses.replace(manifest, files=files).encode())
 
     def close(self) -> None:
         for output in self._outputs.values():

@@ -161,7 +161,7 @@ async def test_without_a_leader_a_reader_at_the_end_only_asks_where_the_nodes_ar
         for node in lab.nodes.values():
             node.is_ready, node.behind_leader = False, None
         reader = lab.reader(patience_s=0.2)
-        monkeypatch.setattr(reader, "_pieces", None)
+        monkeypatch.setattr(reader, "_read_at", None)
         with pytest.raises(NoQuorum, match="node 3: it has no leader"):
             await read(reader, Position(number=1), Position(number=2))
 

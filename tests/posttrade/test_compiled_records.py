@@ -94,7 +94,7 @@ def test_the_business_has_the_same_counts(batches):
     def counted(some):
         counter = BusinessCounter(None, None)
         for batch in some:
-            counter._count(batch, batches[20].events[1][0])
+            counter._count([batch], batches[20].events[1][0])
         return list(counter.collect())
 
     assert counted(twins.packed(batches)) == counted(batches)
