@@ -481,7 +481,7 @@ static PyObject *finish_table(OrderRows *self, Table table)
     PyObject *rows = finish_output(&self->tables[table]);
     if (self->row_counts[table])
         write_typed((uint8_t *)PyBytes_AS_STRING(rows), ARRAY_32, self->row_counts[table], 4);
-    self->tables[table] = (Output){0};
+    self->tables[table] = (Output){.expected = self->tables[table].size / 4 * 5};
     self->row_counts[table] = 0;
     return rows;
 }
