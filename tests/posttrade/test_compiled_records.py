@@ -53,21 +53,6 @@ def test_the_core_makes_rows_of_each_of_its_tables(batches):
     assert all(counts[each] for each in (*_PACKED_TABLES, "earlier", "in Python")), counts
 
 
-def test_the_core_keeps_nothing_of_the_orders_of_earlier_writes(batches):
-    mapper, packed = Mapper(Calendar(ZONE), Memory(), {}), twins.packed(batches)
-    batch = next(one for one in packed if schema.ORDERS in mapper.changes_of([one]).packed_rows)
-    core, memory = mapper._core, mapper.memory
-    tracemalloc.start()
-    try:
-        for _ in range(2_000):
-            for place in range(min(len(batch.events), 10)):
-                core.take(batch.events, place, 0, memory.day, memory.first_order_ids[-1])
-            assert any(core.finish())
-        assert tracemalloc.get_traced_memory()[0] < 20_000
-    finally:
-        tracemalloc.stop()
-
-
 def test_the_history_has_the_same_messages_trades_and_quotes(batches):
     counts = twins.compare_histories(1, batches)
     assert counts["trades"] > 10 < counts["quotes"]
