@@ -18,8 +18,6 @@ from dataclasses import MISSING, fields, is_dataclass
 from operator import attrgetter
 from typing import Any, Final
 
-import zstandard
-
 from replicated_exchange.posttrade.surveillance import facts, parameters
 from replicated_exchange.posttrade.surveillance.alerts import VERSION, Finding, Step
 from replicated_exchange.posttrade.surveillance.books import Book
@@ -81,7 +79,6 @@ _LAYOUT_OF_1: Final = repr(
     [1, *((n, _FIELDS[n][:end]) for n, end in _FIELDS_OF_1.items())]
 ).encode()
 _DIGEST_BYTES: Final = 32
-LARGE_BYTES: Final = 1 << 20
 
 
 class _Reader(pickle.Unpickler):
@@ -102,9 +99,9 @@ class _Writer(pickle.Pickler):
     dispatch_table = {each: _as_call(each) for each in (facts.Placed, facts.Fill, pairs.Trade)}
 
 
-def encode(memory: Memory, *, is_urgent: bool = False) -> bytes:
-    """While events wait, a large checkpoint is compressed with Zstandard, which takes a quarter of
-    the time. Release 0.4 reads only zlib, and passes over such a checkpoint."""
+def encode(memory: Memory) -> bytes:
+    """Release 0.4 reads only zlib. After a rollback it continues at this checkpoint, because the
+    nodes may have deleted the events before it."""
     # A pickler would write the present module of a class, unless its memo has the class already.
     # So the checkpoint starts with instructions that put all classes there, under their labels.
     file = io.BytesIO()
@@ -114,15 +111,8 @@ def encode(memory: Memory, *, is_urgent: bool = False) -> bytes:
     writer = _Writer(file, protocol=5)
     writer.memo = {id(each): (index, each) for index, each in enumerate(_CLASSES)}
     writer.dump(memory)
-    if is_urgent and file.tell() >= LARGE_BYTES:
-        body = zstandard.compress(file.getbuffer(), 1)
-    else:
-        body = zlib.compress(file.getbuffer(), 1)
+    body = zlib.compress(file.getbuffer(), 1)
     return hashlib.sha256(_LAYOUT + body).digest() + body
-
-
-def is_zstandard(data: bytes) -> bool:
-    return data.startswith(zstandard.FRAME_HEADER, _DIGEST_BYTES)
 
 
 def decode(data: bytes) -> Memory | None:
@@ -132,9 +122,8 @@ def decode(data: bytes) -> Memory | None:
     if not is_current and hashlib.sha256(_LAYOUT_OF_1 + body).digest() != digest:
         return None
     try:
-        plain = zstandard.decompress(body) if is_zstandard(data) else zlib.decompress(body)
-        memory = _Reader(io.BytesIO(plain)).load()
-    except (pickle.UnpicklingError, zlib.error, zstandard.ZstdError):
+        memory = _Reader(io.BytesIO(zlib.decompress(body))).load()
+    except (pickle.UnpicklingError, zlib.error):
         return None
     if not isinstance(memory, Memory):
         return None

@@ -65,8 +65,6 @@ class AlertWriter(SkippingConsumer):
         self._cursor = self._saved = Position()
         self._exchange_id = ""
         self._due_s = 0.0
-        self._is_zstandard = False
-        """`close` replaces such a checkpoint, so that an upgrade can be rolled back."""
         self._facts: dict[str, Any] = {}
 
     def open(self) -> Position | None:
@@ -94,7 +92,6 @@ class AlertWriter(SkippingConsumer):
         with contextlib.closing(db.execute(newest_first)) as rows:
             for *cursor, data in rows:
                 if memory := checkpoints.decode(data):
-                    self._is_zstandard = checkpoints.is_zstandard(data)
                     return Position(*cursor), memory
                 logger.warning("the checkpoint of event %d is unusable: it is skipped", cursor[2])
         return Position(), Memory(firms=dict(self._firms))
@@ -131,7 +128,7 @@ class AlertWriter(SkippingConsumer):
                 self._store_alerts(db, monitor, {row[0] for row in early})
             self._facts = self._facts | {"forgotten_total": memory.forgotten}
             if system.monotonic() >= self._due_s:
-                self._checkpoint(db, memory, is_urgent=True)
+                self._checkpoint(db, memory)
         self._monitor = monitor
         self.revision += has_alerts
 
@@ -186,15 +183,12 @@ class AlertWriter(SkippingConsumer):
     def facts(self) -> dict[str, Any]:
         return self._facts
 
-    def _checkpoint(
-        self, db: sqlite3.Connection, memory: Memory, *, is_urgent: bool = False
-    ) -> None:
+    def _checkpoint(self, db: sqlite3.Connection, memory: Memory) -> None:
         started_s = system.monotonic()
         shard, epoch, number = self._cursor
         with without_collector():
-            data = checkpoints.encode(memory, is_urgent=is_urgent)
+            data = checkpoints.encode(memory)
         row = number, shard, epoch, memory.time_ns, data
-        self._is_zstandard = checkpoints.is_zstandard(data)
         db.execute(
             "DELETE FROM checkpoints WHERE number > ? OR number NOT IN (SELECT min(number) "
             "FROM checkpoints GROUP BY time_ns / ? ORDER BY 1 DESC LIMIT ?)",
@@ -229,7 +223,7 @@ class AlertWriter(SkippingConsumer):
         self._db = self._monitor = None
         if db is not None:
             with explained(self.path), contextlib.closing(db), db:
-                if monitor is not None and (self._cursor != self._saved or self._is_zstandard):
+                if monitor is not None and self._cursor != self._saved:
                     self._checkpoint(db, monitor.memory)
 
 

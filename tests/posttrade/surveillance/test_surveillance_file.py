@@ -206,20 +206,14 @@ def test_conduct_that_earlier_rules_have_reported_gets_no_second_id(day, path, v
     assert len(content(path)) == count
 
 
-def test_a_stop_replaces_a_quick_checkpoint_by_one_for_the_previous_release(day, path, monkeypatch):
-    def stored():
-        with closing(sqlite3.connect(path)) as db:
-            ((data,),) = db.execute("SELECT memory FROM checkpoints")
-        return data
-
-    monkeypatch.setattr(checkpoints, "LARGE_BYTES", 1)
-    follow(path, day.batches, is_killed=True)
-    quick = stored()
-    assert checkpoints.is_zstandard(quick)
-    follow(path, [])
-    assert zlib.decompress(stored()[32:])
-    assert checkpoints.decode(stored()).sizes() == checkpoints.decode(quick).sizes()
-    cut = quick[32:-9]
+def test_a_kill_leaves_a_large_checkpoint_in_the_format_of_the_previous_release(day, path):
+    writer = AlertWriter(path, {f"{number:0200}": "FIRM" for number in range(10_000)})
+    writer.open()
+    with closing(writer), closing(sqlite3.connect(path)) as db:
+        writer.write(day.batches)
+        ((data,),) = db.execute("SELECT memory FROM checkpoints")
+    assert len(zlib.decompress(data[32:])) > 2_000_000
+    cut = data[32:-9]
     assert checkpoints.decode(hashlib.sha256(checkpoints._LAYOUT + cut).digest() + cut) is None
 
 
