@@ -117,12 +117,14 @@ class Book:
         after = past._best_levels(LEVELS_SHOWN)
         return [after if before is None else before, after, quotes, trades]
 
-    def _replayed_in_core(self, entries: array[int], span: tuple[int, int, int]) -> list[list[int]]:
+    def _replayed_in_core(
+        self, entries: array[int], span: tuple[int, int, int]
+    ) -> list[array[int]]:
         if native.IS_COMPILED:
             with suppress(OverflowError):
                 levels = array("q", self._best_levels(len(self.shares))).tobytes()
                 found = native.core.replay_book(levels, entries.tobytes(), *span, LEVELS_SHOWN)
-                return [array("q", each).tolist() for each in found or ()]
+                return [array("q", each) for each in found or ()]
         return []
 
     def _best_levels(self, count: int) -> list[int]:
@@ -158,9 +160,10 @@ def _described(values: Sequence[int], event_seq: int, time_ns: int) -> dict[str,
     return {"event_seq": event_seq, "time_ns": time_ns, "bids": bids, "asks": asks}
 
 
-def _thinned(values: list[int]) -> list[list[int]]:
+def _thinned(values: Sequence[int]) -> list[list[int]]:
     """Evenly chosen points of three values, with the first and the last one."""
-    starts: Sequence[int] = range(0, len(values), 3)
-    if len(starts) > POINTS_MAX:
-        starts = [starts[at * (len(starts) - 1) // (POINTS_MAX - 1)] for at in range(POINTS_MAX)]
-    return [values[start : start + 3] for start in starts]
+    count = len(values) // 3
+    if count <= POINTS_MAX:
+        return list(map(list, zip(*[iter(values)] * 3, strict=True)))
+    starts = [at * (count - 1) // (POINTS_MAX - 1) * 3 for at in range(POINTS_MAX)]
+    return [[values[at], values[at + 1], values[at + 2]] for at in starts]

@@ -47,6 +47,11 @@ CREATE TABLE checkpoints (
 """,
 )
 
+BY_ACCOUNTS: Final = (
+    "CREATE INDEX IF NOT EXISTS alerts_by_accounts ON alerts (accounts, symbol, time_ns)"
+)
+"""Without it, each new alert would read all alerts that were raised during its pattern."""
+
 _STEPS: Final = """steps (
     event_seq INTEGER PRIMARY KEY, time_ns INTEGER NOT NULL, alert TEXT NOT NULL,
     step TEXT NOT NULL, value TEXT NOT NULL, text TEXT NOT NULL, operator TEXT NOT NULL,

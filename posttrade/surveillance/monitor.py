@@ -47,6 +47,7 @@ from replicated_exchange.posttrade.surveillance.parameters import (
 )
 from replicated_exchange.posttrade.surveillance.rules import kyc
 from replicated_exchange.posttrade.surveillance.rules.cash import Purse
+from replicated_exchange.posttrade.surveillance.rules.false_orders import Bait
 from replicated_exchange.posttrade.surveillance.rules.pairs import Pair, Trade, Washes
 
 _BUY: Final = int(BUY)
@@ -76,8 +77,8 @@ _MEANS: Final = {
     }.items()
 }
 """The cancellations that an owner can cause at will. `_means_of` knows two more."""
-_DEPENDS: Final = (CancelReason.SELF_TRADE, CancelReason.EXPIRED, CancelReason.HALTED_BY_STATUS)
-"""The reasons whose means depends on more than the reason."""
+_DEPENDS: Final = (CancelReason.EXPIRED, CancelReason.HALTED_BY_STATUS)
+"""The reasons whose means depends on the order or on the memory."""
 _FOR_THE_FIRM: Final = ("principal", "proprietary")
 _FOR_A_CLIENT: Final = ("agency", "individual", "agent_for_member", "riskless_principal")
 _CLIENT_ID: Final = 3
@@ -666,7 +667,7 @@ KINDS: Final = frozenset((*_HANDLERS, *displayed.HANDLERS))
 """The events that surveillance reads."""
 
 if native.IS_COMPILED:
-    _CLASSES = Memory, Instrument, Book, Activity, Placed, Fill, Pair, Washes, Trade, Purse
+    _CLASSES = Memory, Instrument, Book, Activity, Placed, Fill, Pair, Washes, Trade, Purse, Bait
     native.core.learn_surveillance(
         {each.__name__: each for each in (*_CLASSES, array, Parameters, *map(type, Parameters()))},
         attribution=_attribution,

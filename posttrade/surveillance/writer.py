@@ -22,6 +22,7 @@ from replicated_exchange.posttrade.consumer import SkippingConsumer, Unavailable
 from replicated_exchange.posttrade.missed_events import Missed, prepare_marks
 from replicated_exchange.posttrade.surveillance import cases, checkpoints, questions
 from replicated_exchange.posttrade.surveillance.database import (
+    BY_ACCOUNTS,
     MIGRATIONS,
     REBUILD,
     add_alerts,
@@ -77,6 +78,7 @@ class AlertWriter(SkippingConsumer):
                 db.execute("BEGIN")
                 prepare_cases(db)
                 db.execute("CREATE INDEX IF NOT EXISTS alerts_by_time ON alerts (time_ns)")
+                db.execute(BY_ACCOUNTS)
             progress = db.execute("SELECT exchange_id, last_seq, last_ns FROM progress").fetchone()
             self._exchange_id = progress[0]
             self.last_event = (progress[1], progress[2]) if progress[1] else None

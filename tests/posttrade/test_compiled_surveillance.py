@@ -2,12 +2,13 @@
 other tests runs both ways too (surveillance_lab.py)."""
 
 import gc
+import sys
 from itertools import islice
 
 import pytest
 from random_conduct import play, play_damaged
 from support.seeds import seeds
-from surveillance_lab import BUY, Market, layer
+from surveillance_lab import BUY, IOC, SELL, Market, layer
 from surveillance_twins import Twins
 
 from bench.surveillance import batches_of, crowd, packed
@@ -71,6 +72,84 @@ def test_ordinary_orders_and_trades_reach_no_handler_and_no_rule(monkeypatch):
     for batch in market.batches:
         twins.compiled.take(batch.time_ns, packed(batch.events))
     assert twins.compiled.memory.instrument("ACME").volume == 600
+
+
+def calls_of(market, act):
+    """The functions of Python that the events of `act` run in a monitor with the core."""
+    twins, names = followed(market.batches, Twins()), set()
+    market.batches.clear()
+    act()
+    for batch in market.batches:
+        twins.reference.take(batch.time_ns, batch.events)
+        events = packed(batch.events)
+        sys.setprofile(lambda frame, *_: names.add(frame.f_code.co_name))
+        try:
+            twins.compiled.take(batch.time_ns, events)
+        finally:
+            sys.setprofile(None)
+    twins.check()
+    return names
+
+
+@pytest.mark.parametrize("action", [1, 2, 3, 4])
+@pytest.mark.parametrize("shares", [100, 500])
+def test_self_trade_prevention_stays_in_the_core(action, shares):
+    market, group = Market(), {"self_trade_group": 1, "self_trade_action": action}
+    market.enter("ANN", BUY, 300, 100.00, **group)
+    calls = calls_of(market, lambda: market.enter("ANN", SELL, shares, 100.00, **group))
+    assert not calls & {"_canceled", "_reduced"}
+
+
+@pytest.mark.parametrize(("price", "is_bait"), [(99.90, False), (100.02, True)])
+def test_only_an_order_that_bettered_the_price_is_judged_as_a_bait(price, is_bait):
+    market = Market()
+    market.enter("MAKER", BUY, 100, 100.00)
+    market.enter("ANN", BUY, 100, price)
+    market.enter("CROWD", BUY, 1_000, 100.03)
+    calls = calls_of(market, lambda: market.enter("ANN", SELL, 1_000, 100.03, IOC))
+    assert ("take_fill" in calls) == is_bait
+
+
+@pytest.mark.parametrize("is_bait", [False, True])
+def test_a_party_with_a_bait_cancels_its_other_orders_in_the_core(is_bait):
+    market = Market()
+    orders = [market.enter("ANN", BUY, 100, price) for price in (99.90, 100.02)]
+    market.enter("CROWD", BUY, 1_000, 100.03)
+    market.enter("ANN", SELL, 1_000, 100.03, IOC)
+    assert ("take_pull" in calls_of(market, lambda: market.cancel(orders[is_bait]))) == is_bait
+
+
+@pytest.mark.parametrize(("shares", "is_large"), [(199, False), (200, True)])
+def test_only_a_trade_of_twice_the_median_size_is_judged_as_arranged(shares, is_large):
+    market = Market()
+    market.quote("MAKER", 99.90, 100.10)
+    for size in 50, 900, 100, 900, 50:
+        market.trade("FUND", "CROWD", size, 100.00)
+    calls = calls_of(market, lambda: market.trade("ANN", "BOB", shares, 100.00))
+    assert ("take_match" in calls) == is_large
+
+
+@pytest.mark.parametrize(("earlier", "is_judged"), [(2, True), (3, False)])
+def test_round_trips_are_judged_until_their_alert(earlier, is_judged):
+    def round_trip():
+        market.trade("ANN", "BOB", 100, 100.00)
+        market.trade("BOB", "ANN", 100, 100.00)
+
+    market = Market()
+    round_trip()
+    market.trade("ANN", "FUND", 2_000, 100.00)
+    for _ in range(earlier - 1):
+        round_trip()
+    assert ("judge_pair" in calls_of(market, round_trip)) == is_judged
+
+
+def test_orders_share_the_objects_of_their_price_and_size():
+    market = Market()
+    for _ in range(20):
+        market.enter("ANN", BUY, 500, 100.00)
+    # Python takes the first order, which starts the day.
+    _, *orders = followed(market.batches, Twins()).compiled.memory.orders.values()
+    assert len({id(number) for each in orders for number in (each.price, each.size)}) == 2
 
 
 def test_a_discarded_memory_is_freed_although_the_collector_does_not_see_its_orders():

@@ -4,10 +4,9 @@
 static void add_to_journal(Watch *watch, PyObject *book, wide event_seq, wide key, wide shares)
 {
     int64_t entry[] = {(int64_t)event_seq, watch->time_ns, (int64_t)key, (int64_t)shares};
-    PyObject *bytes = allocated(PyBytes_FromStringAndSize((const char *)entry, sizeof entry));
-    PyObject *arguments[] = {AT(book, Book, journal), bytes};
+    memcpy(PyByteArray_AS_STRING(learned.entry), entry, sizeof entry);
+    PyObject *arguments[] = {AT(book, Book, journal), learned.entry};
     returned(checked(watch, PyObject_Vectorcall(learned.frombytes, arguments, 2, NULL)));
-    Py_DECREF(bytes);
 }
 
 /* Book.note_trade */
@@ -32,7 +31,7 @@ static Py_ssize_t place_of_key(Watch *watch, PyObject *keys, wide key)
 
 static void set_shares(PyObject *levels, PyObject *key, wide shares)
 {
-    PyObject *number = new_number(shares);
+    PyObject *number = int_of_amount(shares);
     changed(PyDict_SetItem(levels, key, number));
     Py_DECREF(number);
 }
@@ -61,7 +60,7 @@ enum { ITS_BOOK, ITS_KEY, ITS_SHARES };
 
 static void set_displayed(Watch *watch, PyObject *number, PyObject *book, PyObject *key, wide size)
 {
-    PyObject *shares = new_number(size), *order = allocated(PyTuple_Pack(3, book, key, shares));
+    PyObject *shares = int_of_amount(size), *order = untracked(PyTuple_Pack(3, book, key, shares));
     changed(PyDict_SetItem(MEMORY(displayed), number, order));
     Py_DECREF(shares);
     Py_DECREF(order);
@@ -69,7 +68,7 @@ static void set_displayed(Watch *watch, PyObject *number, PyObject *book, PyObje
 
 static void display(Watch *watch, uint64_t reference, PyObject *book, int64_t level, int64_t shares)
 {
-    PyObject *number = new_unsigned(reference), *key = new_number(level);
+    PyObject *number = new_unsigned(reference), *key = int_of_amount(level);
     set_displayed(watch, number, book, key, shares);
     change_level(watch, book, key, shares);
     Py_DECREF(number);

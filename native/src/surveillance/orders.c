@@ -1,8 +1,6 @@
 /* Entries, cancels and replaces in continuous trading: monitor.py is the reference. */
 #include "surveillance.h"
 
-enum { PULLED_KEPT = 16 };
-
 /* monitor._OUCH: the start of a memo that has its capacity in its first bytes. */
 enum { OUCH_MEMO = 'O', OUCH_CAPACITY_SIZE = 4 };
 
@@ -64,8 +62,6 @@ PyObject *activity_of(Watch *watch, const OrderEvent *event, PyObject *client)
         }
     }
     Py_DECREF(party);
-    if (activity)
-        fetch_activity(activity);
     return activity;
 }
 
@@ -110,7 +106,7 @@ static void set_incoming(Watch *watch, const OrderEvent *event, PyObject *activi
 static void add_shown(Watch *watch, PyObject *order, wide shares)
 {
     PyObject *shown = AT(AT(order, Placed, activity), Activity, shown);
-    add_to(watch, of_side(shown, FLAG(order, Placed, is_buy)), shares);
+    add_amount(watch, of_side(shown, FLAG(order, Placed, is_buy)), shares);
 }
 
 /* Placed.show_at_most */
@@ -149,8 +145,8 @@ static PyObject *new_placed(Watch *watch, const OrderEvent *event, PyObject *act
     PUT(order, Placed, event_seq, MEMORY(event_seq));
     PUT(order, Placed, time_ns, MEMORY(time_ns));
     PUT(order, Placed, is_buy, flag_of(event->is_buy));
-    AT(order, Placed, price) = new_number(event->price);
-    AT(order, Placed, size) = new_number(shown);
+    AT(order, Placed, price) = int_of_amount(event->price);
+    AT(order, Placed, size) = int_of_amount(shown);
     PUT(order, Placed, shown, AT(order, Placed, size));
     PUT(order, Placed, is_own, flag_of(is_own));
     PUT(order, Placed, improves, flag_of(improves(watch, event)));
@@ -185,19 +181,19 @@ static void pull(Watch *watch, PyObject *order, int64_t left, PyObject *means)
         return;
     PyObject *activity = AT(order, Placed, activity);
     wide shares = GET(order, Placed, shown) - left;
-    ADD(order, Placed, pulled, shares);
+    ADD_AMOUNT(order, Placed, pulled, shares);
     add_to(watch, of_side(AT(activity, Activity, canceled), FLAG(order, Placed, is_buy)), shares);
     ADD(activity, Activity, removed, shares);
     Py_SETREF(AT(order, Placed, pull),
               untracked(PyTuple_Pack(3, MEMORY(event_seq), MEMORY(time_ns), means)));
     show_at_most(watch, order, left);
     if (left == 0) {
-        keep_latest(watch, AT(activity, Activity, pulled), order, PULLED_KEPT);
+        keep_latest(AT(activity, Activity, pulled), order, PULLED_KEPT);
         wide fleeting_ns = RULE(quote_stuffing, QuoteStuffing, fleeting_ms) * MILLISECOND_NS;
         if (watch->time_ns - GET(order, Placed, time_ns) <= fleeting_ns)
             ADD(activity, Activity, fleeting, PyUnicode_GET_LENGTH(means) ? 1 : 2);
     }
-    if (find(MEMORY(cases), activity) || find(MEMORY(baits), activity))
+    if (pull_may_matter(watch, activity, order))
         ASK_JUDGE("take_pull", "OO", activity, order);
 }
 
@@ -253,11 +249,45 @@ bool take_accepted(Watch *watch, OrderEvent *event)
 /* The party of a cancel or a replace, as in Monitor._count_change. */
 static PyObject *changer_of(Watch *watch, const OrderEvent *event, PyObject *order)
 {
-    if (order) {
-        fetch_slots(order);
-        fetch_activity(AT(order, Placed, activity));
-    }
     return order ? AT(order, Placed, activity) : activity_of(watch, event, NULL);
+}
+
+/* Read `prevented`, and return whether its order was the resting one. An empty one fails. */
+static bool read_prevented(Reader *reader)
+{
+    if (read_array(reader) < 3)
+        return fail(reader);
+    read_unsigned(reader); /* shares */
+    read_unsigned(reader); /* price */
+    uint64_t liquidity = read_unsigned(reader);
+    return liquidity != LIQUIDITY_REMOVED && liquidity != LIQUIDITY_REMOVED_AT_MIDPOINT;
+}
+
+/* Borrowed. NULL for a reason that is left to Python. */
+static PyObject *means_of(uint64_t reason)
+{
+    PyObject *number = new_unsigned(reason), *means = find(learned.means, number);
+    Py_DECREF(number);
+    return means;
+}
+
+/* Monitor._reduced, after self-trade prevention. */
+bool take_reduced(Watch *watch, OrderEvent *event)
+{
+    read_unsigned(&event->rest); /* canceled_qty */
+    bool was_resting = read_prevented(&event->rest);
+    PyObject *means = means_of(CANCELED_AS_SELF_TRADE);
+    if (event->rest.failed || event->more > 3 || !means || find(MEMORY(called), event->order_id))
+        return false;
+    PyObject *order = find(MEMORY(orders), event->order_id);
+    if (order && was_resting) {
+        PUT(watch->memory, Memory, evicted, order);
+        if (event->leaves_qty < GET(order, Placed, shown))
+            pull(watch, order, event->leaves_qty, means);
+    } else if (order) {
+        show_at_most(watch, order, event->leaves_qty);
+    }
+    return true;
 }
 
 /* Monitor._canceled */
@@ -266,11 +296,13 @@ bool take_canceled(Watch *watch, OrderEvent *event)
     read_str(&event->rest);      /* orig_cl_ord_id */
     read_unsigned(&event->rest); /* canceled_qty */
     uint64_t reason = read_unsigned(&event->rest);
-    PyObject *number = new_unsigned(reason), *means = find(learned.means, number);
-    Py_DECREF(number);
+    bool is_prevented = reason == CANCELED_AS_SELF_TRADE;
+    PyObject *means = is_prevented && !read_prevented(&event->rest) ? Py_None : means_of(reason);
     if (event->rest.failed || means == NULL || find(MEMORY(called), event->order_id))
         return false;
     PyObject *order = find(MEMORY(orders), event->order_id);
+    if (order && is_prevented && means != Py_None)
+        PUT(watch->memory, Memory, evicted, order);
     if (reason == CANCELED_BY_USER &&
         !count_message(watch, event->instrument, changer_of(watch, event, order)))
         return false;

@@ -3,8 +3,8 @@
  * rules in Python find anything. */
 #include "surveillance.h"
 
-/* false_orders.ORDERS_MAX */
-enum { ORDERS_MAX = 64 };
+/* false_orders.ORDERS_MAX and arranged._WHOLE_PERCENT */
+enum { ORDERS_MAX = 64, WHOLE_PERCENT = 90 };
 
 /* The time of an order's latest removal, which Activity.pulled always has. */
 static wide pulled_ns_of(Watch *watch, PyObject *order)
@@ -12,38 +12,63 @@ static wide pulled_ns_of(Watch *watch, PyObject *order)
     return VALUE(PyTuple_GET_ITEM(AT(order, Placed, pull), 1));
 }
 
-/* The sizes of false_orders._just_pulled, for the last `age_ms` before a fill. */
-static wide just_pulled(Watch *watch, PyObject *activity, bool is_buy, PyObject *fill, wide age_ms)
+/* Some orders of a party: their sizes, whether `joiner` may have joined one of them, and whether
+ * such a one has bettered the best price. `joiner` may be NULL. */
+typedef struct {
+    PyObject *joiner;
+    wide size;
+    bool is_joined, has_bait;
+} Offered;
+
+/* With false_orders._has_joined. */
+static void offer(Watch *watch, Offered *offered, PyObject *order)
+{
+    PyObject *joiner = offered->joiner;
+    offered->size += GET(order, Placed, size);
+    if (joiner == NULL || GET(order, Placed, executed))
+        return;
+    wide above = GET(joiner, Placed, price) - GET(order, Placed, price);
+    if ((FLAG(order, Placed, is_buy) ? above >= 0 : above <= 0) &&
+        GET(order, Placed, event_seq) < GET(joiner, Placed, event_seq)) {
+        offered->is_joined = true;
+        offered->has_bait |= FLAG(order, Placed, improves);
+    }
+}
+
+/* false_orders._just_pulled, for the last `age_ms` before a fill. */
+static Offered just_pulled(Watch *watch, PyObject *activity, bool is_buy, PyObject *fill,
+                           wide age_ms, PyObject *joiner)
 {
     PyObject *pulled = AT(activity, Activity, pulled);
-    wide size = 0, since_ns = GET(fill, Fill, time_ns) - age_ms * MILLISECOND_NS;
+    Offered offered = {.joiner = joiner};
+    wide since_ns = GET(fill, Fill, time_ns) - age_ms * MILLISECOND_NS;
     for (Py_ssize_t i = PyList_GET_SIZE(pulled) - 1; i >= 0; i--) {
         PyObject *order = PyList_GET_ITEM(pulled, i);
         if (pulled_ns_of(watch, order) < since_ns)
             break;
         if (FLAG(order, Placed, is_buy) == is_buy)
-            size += GET(order, Placed, size);
+            offer(watch, &offered, order);
     }
-    return size;
+    return offered;
 }
 
-/* The sizes of false_orders._resting. */
-static wide resting(Watch *watch, PyObject *activity, bool is_buy)
+/* false_orders._resting */
+static Offered resting(Watch *watch, PyObject *activity, bool is_buy, PyObject *joiner)
 {
+    Offered offered = {.joiner = joiner};
     if (VALUE(*of_side(AT(activity, Activity, shown), is_buy)) == 0)
-        return 0;
+        return offered;
     PyObject *orders =
         allocated(PyObject_CallMethodNoArgs(AT(activity, Activity, resting), learned.values));
     PyObject *newest = allocated(PyObject_CallOneArg((PyObject *)&PyReversed_Type, orders)), *order;
-    wide size = 0;
     for (int i = 0; i < ORDERS_MAX && (order = PyIter_Next(newest)); i++) {
         if (FLAG(order, Placed, is_buy) == is_buy && GET(order, Placed, shown))
-            size += GET(order, Placed, size);
+            offer(watch, &offered, order);
         Py_DECREF(order);
     }
     Py_DECREF(newest);
     Py_DECREF(orders);
-    return size;
+    return offered;
 }
 
 /* false_orders._is_routine. Any smaller size is routine too. */
@@ -63,7 +88,9 @@ static bool may_open_case(Watch *watch, PyObject *instrument, PyObject *activity
     bool is_buy = !FLAG(fill, Fill, is_buy);
     wide most = VALUE(*of_side(AT(activity, Activity, shown), is_buy));
     if (FLAG(fill, Fill, is_taker))
-        most += just_pulled(watch, activity, is_buy, fill, RULE(layering, Layering, before_ms));
+        most +=
+            just_pulled(watch, activity, is_buy, fill, RULE(layering, Layering, before_ms), NULL)
+                .size;
     return most >= RULE(layering, Layering, imbalance) * GET(fill, Fill, quantity) &&
            !is_routine(watch, most, instrument, activity, fill);
 }
@@ -72,16 +99,18 @@ static bool may_open_case(Watch *watch, PyObject *instrument, PyObject *activity
 static bool may_be_bait(Watch *watch, PyObject *instrument, PyObject *activity, PyObject *fill,
                         PyObject *joiner)
 {
-    if (find(MEMORY(baits), activity))
+    PyObject *baits = find(MEMORY(baits), activity);
+    if (baits && last_of(baits) && AT(last_of(baits), Bait, fill) == fill)
         return true;
     bool is_buy = FLAG(joiner, Placed, is_buy);
-    wide shown = resting(watch, activity, is_buy);
-    wide baits =
-        shown + just_pulled(watch, activity, is_buy, fill, RULE(spoofing, Spoofing, bait_ms));
-    if (baits && GET(fill, Fill, quantity) >= RULE(spoofing, Spoofing, bait_multiple) * baits)
+    Offered shown = resting(watch, activity, is_buy, joiner);
+    Offered gone =
+        just_pulled(watch, activity, is_buy, fill, RULE(spoofing, Spoofing, bait_ms), joiner);
+    wide least = RULE(spoofing, Spoofing, bait_multiple) * (shown.size + gone.size);
+    if ((shown.has_bait || gone.has_bait) && GET(fill, Fill, quantity) >= least)
         return true;
-    wide gone = just_pulled(watch, activity, is_buy, fill, RULE(layering, Layering, before_ms));
-    return gone && !is_routine(watch, gone + shown, instrument, activity, fill);
+    gone = just_pulled(watch, activity, is_buy, fill, RULE(layering, Layering, before_ms), joiner);
+    return gone.is_joined && !is_routine(watch, gone.size + shown.size, instrument, activity, fill);
 }
 
 /* ramping.finding_of: whether an earlier fill can be the start of a ramp. */
@@ -164,24 +193,55 @@ bool layer_may_matter(Watch *watch, PyObject *instrument, PyObject *activity)
            may_open_case(watch, instrument, activity, fill);
 }
 
+/* Judge.take_pull. A party keeps its baits for days. */
+bool pull_may_matter(Watch *watch, PyObject *activity, PyObject *order)
+{
+    PyObject *baits = find(MEMORY(baits), activity);
+    for (Py_ssize_t i = 0; baits && i < PyList_GET_SIZE(baits); i++) {
+        PyObject *bait = PyList_GET_ITEM(baits, i), *flipped = AT(bait, Bait, flipped);
+        if (AT(bait, Bait, order) == order)
+            return true;
+        for (Py_ssize_t j = 0; j < PyTuple_GET_SIZE(flipped); j++)
+            if (PyTuple_GET_ITEM(flipped, j) == order)
+                return true;
+    }
+    return find(MEMORY(cases), activity);
+}
+
+/* arranged.is_match. The median of the sizes is small enough if more than half of them are. */
+bool match_may_matter(Watch *watch, PyObject *instrument, wide shares, wide largest)
+{
+    if (100 * shares < WHOLE_PERCENT * largest)
+        return false;
+    PyObject *sizes = AT(instrument, Instrument, sizes);
+    wide percent = RULE(wash_trades, WashTrades, usual_percent);
+    Py_ssize_t small = 0;
+    for (Py_ssize_t i = 0; i < PyList_GET_SIZE(sizes); i++)
+        small += 100 * shares >= percent * VALUE(PyList_GET_ITEM(sizes, i));
+    return small > PyList_GET_SIZE(sizes) / 2;
+}
+
 /* counterparties.judge_pair: the washed shares are a material part of the volume, or the parties
- * trade back and forth, and much with each other. */
+ * trade back and forth, and much with each other. For a pair that has had its alert of today, this
+ * counts the turns as reported, so `is_close` and `is_material` must be exact. */
 bool pair_may_matter(Watch *watch, PyObject *instrument, PyObject *pair, PyObject *one,
                      PyObject *other, bool is_washed)
 {
     PyObject *today = AT(pair, Pair, today);
-    wide turns = GET(pair, Pair, turns), volume = GET(instrument, Instrument, volume);
-    bool is_reported =
-        FLAG(today, Washes, is_reported) && GET(pair, Pair, reported_turns) == turns + 1;
-    if (is_washed && !is_reported &&
-        100 * GET(today, Washes, washed_shares) >
-            RULE(wash_trades, WashTrades, volume_percent) * volume)
-        return true;
     PyObject *before = AT(pair, Pair, traded_before), *shares = AT(pair, Pair, shares);
+    wide turns = GET(pair, Pair, turns), washed = GET(today, Washes, washed_shares);
     wide most = Py_MAX(GET(one, Activity, traded) - VALUE(PyTuple_GET_ITEM(before, 0)),
                        GET(other, Activity, traded) - VALUE(PyTuple_GET_ITEM(before, 1)));
     wide both_ways = VALUE(*of_side(shares, false)) + VALUE(*of_side(shares, true));
-    return turns &&
-           (100 * both_ways >= RULE(wash_trades, WashTrades, matched_percent) * most ||
-            100 * both_ways >= RULE(one_sided_losses, OneSidedLosses, share_percent) * most);
+    wide matched = RULE(wash_trades, WashTrades, matched_percent),
+         volume = GET(instrument, Instrument, volume);
+    bool is_close = turns && 100 * both_ways >= matched * most;
+    bool is_material = 100 * washed > RULE(wash_trades, WashTrades, volume_percent) * volume &&
+                       100 * washed >= matched * GET(today, Washes, shares);
+    if (is_close || (is_washed && is_material)) {
+        if (!FLAG(today, Washes, is_reported))
+            return true;
+        set_number(&AT(pair, Pair, reported_turns), turns + 1);
+    }
+    return turns && 100 * both_ways >= RULE(one_sided_losses, OneSidedLosses, share_percent) * most;
 }

@@ -34,6 +34,7 @@ PyObject *learn_surveillance(PyObject *Py_UNUSED(module), PyObject *args, PyObje
     found.no_clients = allocated(Py_BuildValue("ss", "", ""));
     PyObject *array = allocated(PyDict_GetItemString(classes, "array"));
     found.frombytes = allocated(PyObject_GetAttrString(array, "frombytes"));
+    found.entry = allocated(PyByteArray_FromStringAndSize(NULL, 4 * sizeof(int64_t)));
     found.memory = allocated(PyUnicode_InternFromString("memory"));
     found.rules = allocated(PyUnicode_InternFromString("rules"));
     found.parties = allocated(PyUnicode_InternFromString("parties"));
@@ -59,27 +60,7 @@ void add_to_large(Watch *watch, PyObject **field, wide change)
         Py_SETREF(*field, sum);
 }
 
-static int prefetch_field(PyObject *field, void *Py_UNUSED(argument))
-{
-    prefetch(field);
-    return 0;
-}
-
-/* An old item is no longer in the processor's cache. It is freed a few calls later, after it and
- * then its fields have been fetched. */
-static void retire(Watch *watch, PyObject *item)
-{
-    size_t turn = watch->retirements++;
-    PyObject *fetched = watch->retired[(turn + RETIRED_MAX / 2) % RETIRED_MAX];
-    prefetch((char *)item - 16); /* the collector's links */
-    prefetch((char *)item + 48);
-    prefetch((char *)item + 112);
-    if (fetched && Py_TYPE(fetched)->tp_traverse)
-        Py_TYPE(fetched)->tp_traverse(fetched, prefetch_field, NULL);
-    Py_XSETREF(watch->retired[turn % RETIRED_MAX], item);
-}
-
-void keep_latest(Watch *watch, PyObject *list, PyObject *item, Py_ssize_t most)
+void keep_latest(PyObject *list, PyObject *item, Py_ssize_t most)
 {
     if (PyList_GET_SIZE(list) > most)
         changed(PyList_SetSlice(list, 0, PyList_GET_SIZE(list) - most, NULL));
@@ -90,11 +71,21 @@ void keep_latest(Watch *watch, PyObject *list, PyObject *item, Py_ssize_t most)
     PyObject **items = PySequence_Fast_ITEMS(list), *oldest = items[0];
     memmove(items, items + 1, (size_t)(most - 1) * sizeof *items);
     items[most - 1] = Py_NewRef(item);
-    retire(watch, oldest);
+    Py_DECREF(oldest);
 }
 
-/* The str of an ASCII name. Recent ones are used again, and Python keeps their hashes. */
-static PyObject *str_of_name(Text name)
+PyObject *int_of_amount(wide amount)
+{
+    enum { BITS = 12 };
+    static PyObject *recent[1 << BITS];
+    PyObject **number = &recent[(uint64_t)amount * 0x9e3779b97f4a7c15 >> (64 - BITS)];
+    int64_t value;
+    if (!*number || !read_small(*number, &value) || value != amount)
+        Py_XSETREF(*number, new_number(amount));
+    return Py_NewRef(*number);
+}
+
+PyObject *str_of_name(Text name)
 {
     static PyObject *recent[4096];
     PyObject **str = &recent[name_hash(name) % Py_ARRAY_LENGTH(recent)];
@@ -129,8 +120,6 @@ static bool read_order_event(Watch *watch, Reader reader, size_t fields, OrderEv
     Py_DECREF(name);
     if (event->instrument == NULL)
         return false;
-    fetch_slots(event->instrument);
-    fetch_slots(AT(event->instrument, Instrument, book));
     event->order_id = new_unsigned(order_id);
     event->account = str_of_name(account);
     return true;
@@ -164,7 +153,8 @@ static size_t take_at(Watch *watch, const Events *events, size_t place, size_t s
     uint64_t kind = read_unsigned(&reader);
     OrderEvent event = {.event_seq = events->numbers[place]};
     bool is_of_book = kind >= BOOK_ADDED && kind <= BOOK_REPLACED;
-    if (!(is_of_book || (kind >= ORDER_ACCEPTED && kind <= ORDER_REPLACED)) ||
+    if (!(is_of_book || kind == ORDER_REDUCED ||
+          (kind >= ORDER_ACCEPTED && kind <= ORDER_REPLACED)) ||
         event.event_seq > INT64_MAX)
         return 0;
     set_number(&MEMORY(event_seq), event.event_seq);
@@ -175,6 +165,7 @@ static size_t take_at(Watch *watch, const Events *events, size_t place, size_t s
     switch (kind) {
     case ORDER_ACCEPTED: taken = take_accepted(watch, &event); break;
     case ORDER_CANCELED: taken = take_canceled(watch, &event); break;
+    case ORDER_REDUCED: taken = take_reduced(watch, &event); break;
     case ORDER_REPLACED: taken = take_replaced(watch, &event); break;
     default: taken = place + 1 < stop && take_with_next(watch, &event, events, place + 1) ? 2 : 0;
     }
@@ -191,6 +182,8 @@ static size_t take_from(Watch *watch, const Events *events, size_t start, wide e
     if (!watch->fits)
         return start;
     for (size_t taken = 1; taken > 0 && place < stop && !watch->error_type; place += taken) {
+        if (place % FETCHED_EVENTS < taken) /* once, however often Python takes an event */
+            fetch_events(watch, events, place, Py_MIN(place + FETCHED_EVENTS, stop));
         taken = take_at(watch, events, place, stop);
         if (!watch->fits) /* no event of the state machine leads here */
             checked(watch, PyErr_Format(PyExc_OverflowError, "a number has more than 64 bits"));
@@ -214,8 +207,6 @@ PyObject *watch_events(PyObject *Py_UNUSED(module), PyObject *args)
         (watch.rules = checked(&watch, PyObject_GetAttr(watch.judge, learned.rules))) &&
         (watch.parties = checked(&watch, PyObject_GetAttr(watch.judge, learned.parties))))
         place = take_from(&watch, events, (size_t)start, events_per_cut);
-    for (size_t i = 0; i < RETIRED_MAX; i++)
-        Py_XDECREF(watch.retired[i]);
     Py_XDECREF(watch.memory);
     Py_XDECREF(watch.rules);
     Py_XDECREF(watch.parties);

@@ -6,6 +6,7 @@
  * single event. A function that returns false has left its event to Python.
  *
  *   surveillance.c  the loop, the fields of events, calls of Python
+ *   fetch.c         brings the objects of the next events into the processor's cache
  *   books.c         the displayed books
  *   orders.c        entries, cancels and replaces
  *   trades.c        executions, and who trades with whom
@@ -22,7 +23,7 @@
 #define WATCH_CLASSES(X)                                                                           \
     X(Memory) X(Instrument) X(Book) X(Activity) X(Placed) X(Fill) X(Pair) X(Washes) X(Trade)       \
     X(Purse) X(Parameters) X(Layering) X(Spoofing) X(WashTrades) X(FrontRunning) X(QuoteStuffing)  \
-    X(OneSidedLosses) X(Ramping)
+    X(OneSidedLosses) X(Ramping) X(Bait)
 
 #define WATCH_SLOTS(X)                                                                             \
     X(Memory, baits) X(Memory, books) X(Memory, busy) X(Memory, called) X(Memory, cases)           \
@@ -47,10 +48,13 @@
     X(Fill, account) X(Fill, event_seq) X(Fill, is_buy) X(Fill, is_own) X(Fill, is_taker)          \
     X(Fill, order_id) X(Fill, placed) X(Fill, price_before) X(Fill, quantity) X(Fill, time_ns)     \
     X(Fill, value) X(Fill, volume_before)                                                          \
-    X(Pair, reported_turns) X(Pair, shares) X(Pair, since_ns) X(Pair, since_seq) X(Pair, takers) X(Pair, today)            \
-    X(Pair, traded_before) X(Pair, trades) X(Pair, turns) X(Pair, unreturned) X(Pair, values)      \
-    X(Washes, bought) X(Washes, count) X(Washes, day_start_ns) X(Washes, is_reported) X(Washes, shares) X(Washes, trades) \
-    X(Washes, washed) X(Washes, washed_shares) X(Washes, washed_value)                             \
+    X(Pair, reported_turns) X(Pair, shares) X(Pair, since_ns) X(Pair, since_seq) X(Pair, takers)   \
+    X(Pair, today) X(Pair, traded_before) X(Pair, trades) X(Pair, turns) X(Pair, unreturned)       \
+    X(Pair, values)                                                                                \
+    X(Washes, bought) X(Washes, count) X(Washes, day_start_ns) X(Washes, is_reported)              \
+    X(Washes, shares) X(Washes, trades) X(Washes, washed) X(Washes, washed_shares)                 \
+    X(Washes, washed_value)                                                                        \
+    X(Bait, fill) X(Bait, flipped) X(Bait, order)                                                  \
     X(Purse, traded)
 
 #define WATCH_TUPLE_FIELDS(X)                                                                      \
@@ -61,7 +65,7 @@
     X(Layering, before_ms) X(Layering, cancel_ms) X(Layering, imbalance) X(Layering, routine_s)    \
     X(Layering, window_s) X(Spoofing, bait_ms) X(Spoofing, bait_multiple)                          \
     X(WashTrades, matched_percent) X(WashTrades, return_bps) X(WashTrades, return_s)               \
-    X(WashTrades, volume_percent) X(FrontRunning, gain_bps)                                        \
+    X(WashTrades, usual_percent) X(WashTrades, volume_percent) X(FrontRunning, gain_bps)           \
     X(QuoteStuffing, fleeting_ms) X(QuoteStuffing, messages)                                       \
     X(OneSidedLosses, days) X(OneSidedLosses, share_percent)                                       \
     X(Ramping, move_bps) X(Ramping, orders) X(Ramping, pump_bps) X(Ramping, unloaded_percent)
@@ -79,6 +83,7 @@ typedef struct {
     PyObject *attribution, *take_trade, *judge_pair, *take_match;
     PyObject *means, *replace, *reduction;
     PyObject *no_clients, *frombytes;            /* ("", ""), and array.frombytes */
+    PyObject *entry;                             /* a bytearray for the argument of `frombytes` */
     PyObject *memory, *rules, *parties, *values; /* these names of attributes */
 } Learned;
 
@@ -88,8 +93,6 @@ PyObject *learn_surveillance(PyObject *module, PyObject *args, PyObject *keyword
 PyObject *watch_events(PyObject *module, PyObject *args);
 PyObject *replay_book(PyObject *module, PyObject *args);
 
-enum { RETIRED_MAX = 8 };
-
 /* One call of `watch_events`. After an exception the event runs to its end without calls of Python,
  * so no function needs to pass a failure on. */
 typedef struct {
@@ -97,8 +100,6 @@ typedef struct {
     int64_t time_ns;
     bool fits; /* every number that was read from the memory has had 64 bits at most */
     PyObject *error_type, *error, *traceback;
-    PyObject *retired[RETIRED_MAX]; /* a ring: see `keep_latest` */
-    size_t retirements;
 } Watch;
 
 /* An event about an order: oms.events.OrderFields, and in `rest` the `more` fields of its kind. */
@@ -111,6 +112,8 @@ typedef struct {
     size_t more;
 } OrderEvent;
 
+enum { FILLS_KEPT = 32, PULLED_KEPT = 16, USUAL_KEPT = 31, TRADES_KEPT = 16 };
+
 #define MILLISECOND_NS ((wide)1000000)
 #define SECOND_NS (1000 * MILLISECOND_NS)
 #define DAY_NS (86400 * SECOND_NS)
@@ -122,6 +125,7 @@ typedef struct {
 #define VALUE(number) number_of(number, &watch->fits)
 #define GET(object, Class, name) VALUE(AT(object, Class, name))
 #define ADD(object, Class, name, change) add_to(watch, &AT(object, Class, name), change)
+#define ADD_AMOUNT(object, Class, name, change) add_amount(watch, &AT(object, Class, name), change)
 #define PUT(object, Class, name, value) Py_XSETREF(AT(object, Class, name), Py_NewRef(value))
 #define RULE(rule, Class, name) GET(AT(watch->rules, Parameters, rule), Class, name)
 
@@ -134,6 +138,11 @@ PyObject *checked(Watch *watch, PyObject *result);
     returned(watch->error_type ? NULL                                                              \
                                : checked(watch, PyObject_CallMethod(watch->judge, __VA_ARGS__)))
 
+/* The str of an ASCII name, and the int of a price or a quantity. Recent ones are used again, so
+ * they need no memory of their own and stay in the processor's cache. */
+PyObject *str_of_name(Text name);
+PyObject *int_of_amount(wide amount);
+
 /* Python's +=. A sum has no bound. */
 void add_to_large(Watch *watch, PyObject **field, wide change);
 
@@ -142,6 +151,16 @@ static inline void add_to(Watch *watch, PyObject **field, wide change)
     int64_t value;
     if (read_small(*field, &value))
         set_number(field, value + change);
+    else
+        add_to_large(watch, field, change);
+}
+
+/* The same for a sum that takes few different values. */
+static inline void add_amount(Watch *watch, PyObject **field, wide change)
+{
+    int64_t value;
+    if (read_small(*field, &value))
+        Py_SETREF(*field, int_of_amount(value + change));
     else
         add_to_large(watch, field, change);
 }
@@ -167,7 +186,7 @@ static inline void changed(int result)
 }
 
 /* Append an item, and remove the oldest ones beyond `most`. */
-void keep_latest(Watch *watch, PyObject *list, PyObject *item, Py_ssize_t most);
+void keep_latest(PyObject *list, PyObject *item, Py_ssize_t most);
 
 /* Hide a new object from the garbage collector, whose visits would cost more than making it.
  * Instrument.__del__ breaks the cycles of orders and fills. */
@@ -175,38 +194,6 @@ static inline PyObject *untracked(PyObject *object)
 {
     PyObject_GC_UnTrack(allocated(object));
     return object;
-}
-
-/* Fetch the values of all slots of an object together. Other processes have used the processor's
- * cache since its last event, and each value would be a miss of its own. */
-static inline void fetch_slots(PyObject *object)
-{
-    PyObject **end = (PyObject **)((char *)object + Py_TYPE(object)->tp_basicsize);
-    for (PyObject **slot = (PyObject **)(object + 1); slot < end; slot++)
-        prefetch((void *)((uintptr_t)*slot + sizeof(PyObject)));
-}
-
-/* The end of a list's array. */
-static inline void fetch_end(PyObject *list)
-{
-    if (PyList_GET_SIZE(list))
-        prefetch(&PyList_GET_ITEM(list, PyList_GET_SIZE(list) - 1));
-}
-
-/* The first fields of the tuples in a list. */
-static inline void fetch_items(PyObject *list)
-{
-    for (Py_ssize_t i = 0; i < PyList_GET_SIZE(list); i++)
-        prefetch((char *)PyList_GET_ITEM(list, i) + sizeof(PyVarObject) + 16);
-}
-
-static inline void fetch_activity(PyObject *activity)
-{
-    fetch_slots(activity);
-    fetch_end(AT(activity, Activity, shown));
-    fetch_end(AT(activity, Activity, canceled));
-    fetch_end(AT(activity, Activity, fills));
-    fetch_end(AT(activity, Activity, pulled));
 }
 
 /* The value of a key, borrowed, or NULL. Many tables are nearly always empty. */
@@ -240,6 +227,11 @@ static inline int64_t read_amount(Reader *reader)
     return (int64_t)(amount <= UINT32_MAX ? amount : fail(reader));
 }
 
+/* fetch.c */
+enum { FETCHED_EVENTS = 32 };
+void fetch_events(Watch *watch, const Events *events, size_t start, size_t stop);
+void fetch_pair(PyObject *pair);
+
 /* books.c */
 bool take_book_event(Watch *watch, uint64_t kind, Reader *reader);
 void take_displayed(Watch *watch, uint64_t reference, int64_t quantity);
@@ -248,6 +240,7 @@ void note_trade(Watch *watch, PyObject *book, int64_t price, int64_t shares);
 /* orders.c */
 bool take_accepted(Watch *watch, OrderEvent *event);
 bool take_canceled(Watch *watch, OrderEvent *event);
+bool take_reduced(Watch *watch, OrderEvent *event);
 bool take_replaced(Watch *watch, OrderEvent *event);
 PyObject *activity_of(Watch *watch, const OrderEvent *event, PyObject *client);
 void reach_second(Watch *watch, PyObject *activity);
@@ -261,5 +254,7 @@ bool take_executions(Watch *watch, OrderEvent *first, OrderEvent *second);
 bool layer_may_matter(Watch *watch, PyObject *instrument, PyObject *activity);
 bool fill_may_matter(Watch *watch, PyObject *instrument, PyObject *activity, PyObject *fill,
                      int64_t shares, PyObject *against);
+bool pull_may_matter(Watch *watch, PyObject *activity, PyObject *order);
+bool match_may_matter(Watch *watch, PyObject *instrument, wide shares, wide largest);
 bool pair_may_matter(Watch *watch, PyObject *instrument, PyObject *pair, PyObject *one,
                      PyObject *other, bool is_washed);

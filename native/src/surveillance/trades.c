@@ -1,8 +1,6 @@
 /* The trades of continuous trading: monitor.py and counterparties.py are the reference. */
 #include "surveillance.h"
 
-enum { FILLS_KEPT = 32, USUAL_KEPT = 31, TRADES_KEPT = 16 };
-
 /* One side of a trade. `activity` and `order` are references of its own, or NULL. */
 typedef struct {
     const OrderEvent *event;
@@ -59,10 +57,8 @@ static void find_party(Watch *watch, Execution *side)
     PyObject *incoming = MEMORY(incoming), *activity;
     if (order) {
         activity = AT(order, Placed, activity);
-        fetch_slots(order);
-        fetch_activity(activity);
         side->is_own = FLAG(order, Placed, is_own);
-        ADD(order, Placed, executed, side->quantity);
+        ADD_AMOUNT(order, Placed, executed, side->quantity);
         show_at_most(watch, order, event->leaves_qty);
         if (event->leaves_qty == 0)
             drop_placed(watch, order);
@@ -84,8 +80,8 @@ static PyObject *new_fill(Watch *watch, const Execution *side)
     PUT(fill, Fill, event_seq, MEMORY(event_seq));
     PUT(fill, Fill, time_ns, MEMORY(time_ns));
     PUT(fill, Fill, is_buy, flag_of(event->is_buy));
-    AT(fill, Fill, quantity) = new_number(side->quantity);
-    AT(fill, Fill, value) = new_number((wide)side->quantity * side->price);
+    AT(fill, Fill, quantity) = int_of_amount(side->quantity);
+    AT(fill, Fill, value) = int_of_amount((wide)side->quantity * side->price);
     PUT(fill, Fill, is_taker, flag_of(is_taker(side)));
     PUT(fill, Fill, is_own, flag_of(side->is_own));
     PUT(fill, Fill, volume_before, AT(event->instrument, Instrument, continuous_volume));
@@ -102,19 +98,15 @@ static PyObject *add_fill(Watch *watch, const Execution *side)
     ADD(activity, Activity, executions, 1);
     add_to(watch, is_taker(side) ? &AT(activity, Activity, taken) : &AT(activity, Activity, made),
            side->quantity);
-    for (Py_ssize_t i = 0; i < PyList_GET_SIZE(fills); i++) { /* the screens read them all */
-        prefetch(&AT(PyList_GET_ITEM(fills, i), Fill, is_buy));
-        prefetch(&AT(PyList_GET_ITEM(fills, i), Fill, quantity));
-    }
     PyObject *fill = last_of(fills);
     if (fill && are_equal(AT(fill, Fill, order_id), side->event->order_id) &&
         GET(fill, Fill, time_ns) == watch->time_ns) {
-        ADD(fill, Fill, quantity, side->quantity);
+        ADD_AMOUNT(fill, Fill, quantity, side->quantity);
         ADD(fill, Fill, value, (wide)side->quantity * side->price);
         return fill;
     }
     fill = new_fill(watch, side);
-    keep_latest(watch, fills, fill, FILLS_KEPT);
+    keep_latest(fills, fill, FILLS_KEPT);
     Py_DECREF(fill);
     return fill;
 }
@@ -137,10 +129,10 @@ static void execute(Watch *watch, Execution *side, PyObject *against)
                   against ? against : Py_None);
 }
 
-static void keep_usual(Watch *watch, PyObject *list, wide value)
+static void keep_usual(PyObject *list, wide value)
 {
-    PyObject *number = new_number(value);
-    keep_latest(watch, list, number, USUAL_KEPT);
+    PyObject *number = int_of_amount(value);
+    keep_latest(list, number, USUAL_KEPT);
     Py_DECREF(number);
 }
 
@@ -152,12 +144,11 @@ static void count_trade(Watch *watch, PyObject *instrument, int64_t quantity, in
     if (change && last_price) {
         wide before = GET(instrument, Instrument, last_change);
         if (change * before < 0)
-            keep_usual(watch, AT(instrument, Instrument, bounces),
-                       Py_MIN(Py_ABS(change), Py_ABS(before)));
+            keep_usual(AT(instrument, Instrument, bounces), Py_MIN(Py_ABS(change), Py_ABS(before)));
         set_number(&AT(instrument, Instrument, last_change), change);
     }
     if (change)
-        set_number(&AT(instrument, Instrument, last_price), price);
+        Py_SETREF(AT(instrument, Instrument, last_price), int_of_amount(price));
     ADD(instrument, Instrument, volume, quantity);
     ADD(instrument, Instrument, continuous_volume, quantity);
     PUT(instrument, Instrument, traded_ns, MEMORY(time_ns));
@@ -167,12 +158,17 @@ static void count_trade(Watch *watch, PyObject *instrument, int64_t quantity, in
 static PyObject *new_trade(Watch *watch, const Execution *buy, const Execution *sale,
                            bool first_buys)
 {
-    PyObject *args = allocated(Py_BuildValue(
-        "((OOOLLOOOOO))", MEMORY(event_seq), MEMORY(time_ns), flag_of(first_buys),
-        (long long)buy->quantity, (long long)buy->price, buy->event->account, buy->event->order_id,
-        sale->event->account, sale->event->order_id, learned.no_clients));
+    PyObject *quantity = int_of_amount(buy->quantity), *price = int_of_amount(buy->price);
+    PyObject *fields =
+        allocated(PyTuple_Pack(10, MEMORY(event_seq), MEMORY(time_ns), flag_of(first_buys),
+                               quantity, price, buy->event->account, buy->event->order_id,
+                               sale->event->account, sale->event->order_id, learned.no_clients));
+    PyObject *args = allocated(PyTuple_Pack(1, fields));
     PyObject *trade = untracked(PyTuple_Type.tp_new(learned.Trade, args, NULL));
     Py_DECREF(args);
+    Py_DECREF(fields);
+    Py_DECREF(quantity);
+    Py_DECREF(price);
     return trade;
 }
 
@@ -196,7 +192,7 @@ static PyObject *returned_by(Watch *watch, PyObject *pair, PyObject *trade)
             return earlier;
         }
     }
-    keep_latest(watch, waiting, trade, TRADES_KEPT);
+    keep_latest(waiting, trade, TRADES_KEPT);
     return NULL;
 }
 
@@ -213,7 +209,7 @@ static bool add_trade(Watch *watch, PyObject *pair, PyObject *trade, bool is_one
     ADD(today, Washes, bought, first_buys ? quantity : -quantity);
     if (last && FLAG(last, Trade, first_buys) != first_buys)
         ADD(pair, Pair, turns, 1);
-    keep_latest(watch, AT(pair, Pair, trades), trade, TRADES_KEPT);
+    keep_latest(AT(pair, Pair, trades), trade, TRADES_KEPT);
     PyObject *earlier = is_one_owner ? NULL : returned_by(watch, pair, trade);
     if (!is_one_owner && earlier == NULL)
         return false;
@@ -223,7 +219,7 @@ static bool add_trade(Watch *watch, PyObject *pair, PyObject *trade, bool is_one
     ADD(today, Washes, washed_value, count * value);
     if (earlier)
         give_to_list(AT(today, Washes, washed), earlier);
-    keep_latest(watch, AT(today, Washes, washed), trade, TRADES_KEPT);
+    keep_latest(AT(today, Washes, washed), trade, TRADES_KEPT);
     return true;
 }
 
@@ -256,14 +252,8 @@ static void take_trade(Watch *watch, const Execution *maker, const Execution *ta
     PyObject *key = allocated(PyTuple_Pack(3, AT(instrument, Instrument, symbol),
                                            AT(one, Activity, party), AT(other, Activity, party)));
     PyObject *pair = find(MEMORY(pairs), key);
-    if (pair) {
-        fetch_slots(pair);
-        fetch_slots(AT(pair, Pair, today));
-        fetch_end(AT(pair, Pair, shares));
-        fetch_end(AT(pair, Pair, values));
-        fetch_end(AT(pair, Pair, trades));
-        fetch_items(AT(pair, Pair, unreturned));
-    }
+    if (pair)
+        fetch_pair(pair);
     bool has_clients = one == other && (find(MEMORY(clients), buy->event->order_id) ||
                                         find(MEMORY(clients), sale->event->order_id));
     if (pair == NULL || has_clients || !continues(watch, instrument, pair, one, other)) {
@@ -320,12 +310,14 @@ bool take_executions(Watch *watch, OrderEvent *first, OrderEvent *second)
     count_trade(watch, instrument, taker.quantity, taker.price);
     if (maker.activity && taker.activity) {
         take_trade(watch, &maker, &taker);
-        if (maker.order && FLAG(maker.order, Placed, improves) && maker.activity != taker.activity)
+        int64_t largest = Py_MAX(first->quantity, second->quantity);
+        if (maker.order && FLAG(maker.order, Placed, improves) &&
+            maker.activity != taker.activity &&
+            match_may_matter(watch, instrument, taker.quantity, largest))
             returned(CALL(learned.take_match, "OOOLL", watch->judge, maker.order, taker.activity,
-                          (long long)taker.quantity,
-                          (long long)Py_MAX(first->quantity, second->quantity)));
+                          (long long)taker.quantity, (long long)largest));
     }
-    keep_usual(watch, AT(instrument, Instrument, sizes), taker.quantity);
+    keep_usual(AT(instrument, Instrument, sizes), taker.quantity);
     finish(watch, &maker);
     finish(watch, &taker);
     return true;

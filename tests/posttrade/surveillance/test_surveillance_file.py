@@ -206,6 +206,16 @@ def test_conduct_that_earlier_rules_have_reported_gets_no_second_id(day, path, v
     assert len(content(path)) == count
 
 
+def test_a_new_alert_reads_no_alerts_of_other_accounts(day, path):
+    follow(path, [])
+    alert, steps = day.alerts()[0]._replace(details={}), []
+    with closing(sqlite3.connect(path)) as db, db:
+        add_alerts(db, (alert._replace(id=str(n), accounts=[str(n)]) for n in range(300)))
+        db.set_progress_handler(lambda: steps.append(1), 1)
+        add_alerts(db, [alert])
+    assert 0 < len(steps) < 300
+
+
 def test_a_kill_leaves_a_large_checkpoint_in_the_format_of_the_previous_release(day, path):
     writer = AlertWriter(path, {f"{number:0200}": "FIRM" for number in range(10_000)})
     writer.open()
