@@ -172,6 +172,7 @@ COMMANDS = {
     "dev bench stalls": ("replicated_exchange.harness.commands.bench", "Measure how long expensive commands delay orders."),
     "dev bench store": ("replicated_exchange.harness.commands.bench", "Measure the reporting store's speed, memory and size."),
     "dev bench subscribers": ("replicated_exchange.harness.commands.bench", "Measure the CPU time of market data over FIX."),
+    "dev bench sustained": ("replicated_exchange.harness.commands.bench", "Find the rate that the default exchange sustains."),
     "dev bench throughput": ("replicated_exchange.harness.commands.bench", "Measure throughput, or latency at a fixed rate."),
     "dev bench web": ("replicated_exchange.harness.commands.bench", "Measure web orders and ticks at a fixed rate."),
     "dev simulate": ("replicated_exchange.harness.commands.simulate", "Look for lost orders under simulated faults."),
