@@ -46,6 +46,7 @@ from replicated_exchange.oms.trading.phases import (
     set_band,
 )
 from replicated_exchange.oms.trading.special.changes import VOLATILITY_HALT
+from replicated_exchange.oms.trading.special.pegs import due_peg_round
 from replicated_exchange.oms.trading.special_trading import SpecialTrading
 from replicated_exchange.oms.trading.stop_reach import BAND_PAUSE
 from replicated_exchange.oms.version import CURRENT_RULES, Rules
@@ -211,19 +212,18 @@ def _to_watch(
                 band = listing.band_low, listing.band_high
                 if not protection.is_steady(now_ns, band, width, listing.tick_size):
                     found.append((place,))
-                elif listing.special:
+                elif listing.special and not listing.is_busy:
                     units += 4
-                    if _may_be_unsettled(listing):
+                    if _may_be_unsettled(state, listing):
                         found.append((place,))
     turn.spend(units)
     return found
 
 
-def _may_be_unsettled(listing: Listing) -> bool:
+def _may_be_unsettled(state: ExchangeState, listing: Listing) -> bool:
     """Whether a special order could get a turn although no command has reached its instrument.
     Pegged orders can be a round behind, and time frees the prices of a volatility range."""
-    book = listing.book
-    if listing.pegged_to != (book.best_bid, book.best_ask) and listing.pegs:
+    if due_peg_round(state, listing) is not None:
         return True
     return listing.has_range and listing.books.has_waiting_orders()
 
@@ -415,7 +415,7 @@ def _watch_prices(turn: StageRun) -> Stages:
         if state.rules.ticks_skip_the_unchanged:
             turn.spend(_CHANGE_UNITS)
             if settles and not (listing.is_routing or listing.collected):
-                settles = _may_be_unsettled(listing)
+                settles = _may_be_unsettled(state, listing)
         if not (settles or _band_moves(state, listing, protection, state.last_time_ns)):
             return ()
     turn.spend(_CHANGE_UNITS)

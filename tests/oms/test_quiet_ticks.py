@@ -114,6 +114,23 @@ def test_skipping_gives_the_events_and_the_state_of_visiting_everything(monkeypa
             assert [*skipping.machine.snapshot_parts()] == [*visiting.machine.snapshot_parts()]
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize("script", SCRIPTS)
+@pytest.mark.parametrize("seed", seeds(range(2), in_ci=1))
+def test_a_tick_spends_the_same_units_after_a_snapshot(monkeypatch, seed, script):
+    """The units decide where a piece ends, and so which commands come between two visits."""
+    commands = list(SCRIPTS[script](seed, 200))
+    monkeypatch.setattr(market_change_stages, "SMALL_MARKET", 0)
+    running, restored = Driver(twins=False), Driver(twins=False)
+    for now_ns, command in commands:
+        for each in (in_a_log(command), TICK, (Kind.CONTINUE_WORK,)):
+            if each == TICK:
+                restored.machine = type(restored.machine).restore(restored.machine.snapshot_parts())
+            running.now_ns = restored.now_ns = max(now_ns, running.now_ns + 1)
+            assert running.entry(each) == restored.entry(each)
+            assert [*running.state.work.rows()] == [*restored.state.work.rows()]
+
+
 def quiet_market(instruments: int, accounts: int) -> Driver:
     """Each instrument has bands, a trade, a quote that has stood, and a pegged order."""
     lab = Driver(now_ns=SECOND_NS)
@@ -131,6 +148,22 @@ def quiet_market(instruments: int, accounts: int) -> Driver:
         lab.run(TICK)
         lab.now_ns += 61 * SECOND_NS
     return lab
+
+
+@pytest.mark.parametrize("is_moving", [False, True])
+def test_a_snapshot_makes_no_pegged_order_look_behind(monkeypatch, is_moving):
+    monkeypatch.setattr(market_change_stages, "SMALL_MARKET", 0)
+    running, restored = labs = quiet_market(2, 2), quiet_market(2, 2)
+    for lab in labs if is_moving else ():
+        lab.run(*(lab.new_order("A0", BUY, 100, 0, "S0", kind=80, peg=1) for _ in range(30)))
+        with monkeypatch.context() as small:
+            for name in ("FEW_PEGS", "FEW_ORDERS", "UNITS_TOGETHER"):
+                small.setattr(work, name, 1)
+            lab.apply(lab.new_order("A0", BUY, 100, 101_0000, "S0"))
+        assert lab.state.listings["S0"].is_busy
+    restored.restart()
+    assert running.apply(TICK) == restored.apply(TICK)
+    assert [*running.machine.snapshot_parts()] == [*restored.machine.snapshot_parts()]
 
 
 def test_a_tick_visits_only_the_instrument_that_has_changed(monkeypatch):

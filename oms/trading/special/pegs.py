@@ -6,8 +6,9 @@ from itertools import islice
 from typing import Final
 
 from replicated_exchange.oms.state.compact_books import CompactOrderSet
+from replicated_exchange.oms.state.exchange_state import ExchangeState
 from replicated_exchange.oms.state.order_state import SpecialOrder
-from replicated_exchange.oms.state.trading_state import TRADING
+from replicated_exchange.oms.state.trading_state import TRADING, Listing
 from replicated_exchange.oms.state.work_progress import BestPrices, PegRound
 from replicated_exchange.oms.trading import routing_protection
 from replicated_exchange.oms.trading.fair_access_commitments import stands_still
@@ -19,39 +20,49 @@ _PEGS_TOGETHER: Final = 64
 _PEGS_BESIDE_THE_CORE: Final = 4
 
 
+def due_peg_round(state: ExchangeState, listing: Listing) -> PegRound | None:
+    """The round that the best displayed prices call for, if any order has to move. No round may be
+    under way. `pegged_to` only saves the search: a snapshot leaves it out."""
+    if not listing.pegs:
+        return None
+    best = routing_protection.best_prices(state, listing)
+    if best == listing.pegged_to:
+        return None
+    if _moving_pegs(state, listing, pegs := PegRound(best), 1):
+        return pegs
+    listing.pegged_to = best
+    return None
+
+
+def _moving_pegs(
+    state: ExchangeState, listing: Listing, pegs: PegRound, most: int
+) -> list[SpecialOrder]:
+    """The next pegged orders that do not have their price."""
+    best = pegs.best
+    orders = listing.pegs.may_move(pegs.after, *best)
+    moving = (each for each in orders if each.price != price_of_peg(each, listing, *best))
+    if listing.delayed:
+        moving = (each for each in moving if not stands_still(state, listing, each))
+    return list(islice(moving, most))
+
+
 class Pegs(Turns):
     __slots__ = ()
 
     def _start_peg_round(self) -> bool:
         """Let the pegged orders follow if the best displayed prices have changed. Return whether
         any order has to move."""
-        listing = self.listing
-        if not listing.pegs:
+        if (pegs := due_peg_round(self.state, self.listing)) is None:
             return False
-        best = routing_protection.best_prices(self.state, listing)
-        if best == listing.pegged_to:
-            return False
-        listing.pegged_to = best
-        if not self._moving_pegs(pegs := PegRound(best), 1):
-            return False
-        self._progress.peg_round = pegs
+        self.listing.pegged_to, self._progress.peg_round = pegs.best, pegs
         return True
-
-    def _moving_pegs(self, pegs: PegRound, most: int) -> list[SpecialOrder]:
-        """The next pegged orders that do not have their price."""
-        listing, best = self.listing, pegs.best
-        orders = listing.pegs.may_move(pegs.after, *best)
-        moving = (each for each in orders if each.price != price_of_peg(each, listing, *best))
-        if listing.delayed:
-            moving = (each for each in moving if not stands_still(self.state, listing, each))
-        return list(islice(moving, most))
 
     def _continue_pegs(self, pegs: PegRound) -> bool:
         """Move some pegged orders. Return False if there is no room for that. If one of them halts
         the instrument, the others stay without a price."""
         listing, progress = self.listing, self._progress
         most = _PEGS_BESIDE_THE_CORE if self._move_in_core(pegs) else _PEGS_TOGETHER
-        orders = self._moving_pegs(pegs, most)
+        orders = _moving_pegs(self.state, listing, pegs, most)
         if not orders:
             progress.peg_round = None if pegs.are_out else PegRound(pegs.best, are_out=True)
         for order in orders:
