@@ -781,6 +781,7 @@ class Ledger:
 
     revalue_ns: int
     securities: dict[str, Security] = field(default_factory=dict)
+    security_list: list[Security] = field(default_factory=list)  # by the places of the listings
     firms: dict[str, DaySums] = field(default_factory=dict)
     accounts: dict[str, AccountState] = field(default_factory=dict)
     accounts_of: dict[str, list[AccountState]] = field(default_factory=dict)
@@ -805,6 +806,10 @@ class Ledger:
     """Proceeds may settle after a new purchase. It is False unless payouts wait for the ledger."""
     changing: list[Security] = field(default_factory=list)
     """The instruments for which the current command has called `keep_terms`."""
+
+    def add_security(self, security: Security) -> None:
+        self.securities[security.symbol] = security
+        self.security_list.append(security)
 
     def add_account(self, name: str, firm_name: str, account_type: int, cash: int) -> None:
         self.enter(self.new_account(name, self.firm_named(firm_name), account_type, cash))

@@ -58,8 +58,6 @@ _NOTICE_UNITS: Final = 3
 Held: TypeAlias = tuple[int, str] | tuple[()]
 """The trading state and reason that override the schedule, or ()."""
 
-_AFTER_QUOTES: Final = (stage(StageKind.WATCH_ACCOUNTS), stage(StageKind.INDICATE_ALL, 0))
-
 
 def clock_tick(state: ExchangeState, command: Command) -> list[Event]:
     """All due phases start in sequence, however late the tick is. Due orders expire by expire time,
@@ -81,7 +79,16 @@ def clock_tick(state: ExchangeState, command: Command) -> list[Event]:
     if has(JobKind.TICK):
         return events
     watch = (SUMMARY, *round_stages(state), *WATCH) if state.partitions.peers else WATCH
-    return events + submit(state, JobKind.TICK, (*watch, *quote_stages(state), *_AFTER_QUOTES))
+    stages = *watch, *_mark_stages(state), stage(StageKind.INDICATE_ALL, 0)
+    return events + submit(state, JobKind.TICK, stages)
+
+
+def _mark_stages(state: ExchangeState) -> Stages:
+    """A search of many instruments for new marks would not fit into the piece that takes them."""
+    quotes = quote_stages(state)
+    if quotes and state.rules.ticks_skip_the_unchanged and len(state.listings) > _MANY_INSTRUMENTS:
+        return (stage(StageKind.WATCH_QUOTES, 0, ()),)
+    return *quotes, stage(StageKind.WATCH_ACCOUNTS)
 
 
 def _phase_is_due(state: ExchangeState, now_ns: int) -> bool:
@@ -108,12 +115,13 @@ def _start_phases(turn: StageRun) -> Stages:
 
 
 @stage_of(StageKind.WATCH_ACCOUNTS)
-def _watch_accounts(turn: StageRun) -> Stages:
-    for duty in (unfreeze, revalue, liquidate):
-        turn.events += duty(turn.state)
+def _watch_accounts(turn: StageRun, moved: tuple[int, ...] | None = None) -> Stages:
+    turn.events += unfreeze(turn.state)
+    turn.events += revalue(turn.state, moved)
+    turn.events += liquidate(turn.state)
     if turn.state.partitions.peers:
         turn.events += repeat_requests(turn.state)
-    turn.spend(len(turn.state.listings) // 2)
+    turn.spend(len(turn.state.listings if moved is None else moved) // 2)
     return ()
 
 

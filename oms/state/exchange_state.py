@@ -360,7 +360,7 @@ class ExchangeState:
         """Track positions in an instrument, if the ledger is enabled."""
         if self.ledger is not None:
             security = Security(listing.symbol, listing.mark_price, rules=self.ledger.margin_rules)
-            self.ledger.securities[listing.symbol] = security
+            self.ledger.add_security(security)
             security.has_ended = listing.symbol in self.ended
             security.rates = security.derived_rates()
 

@@ -70,8 +70,8 @@ class PriceProtection:
     _last_row: Row | None = field(init=False)
     _last_row_ends_ns: int = field(init=False)
     _first_row_leaves_ns: int = field(init=False)
-    _last_band: tuple[tuple[int, ...], tuple[int, ...]] = field(default=((), ()), init=False)
-    """The arguments and the result of the last `luld_band`."""
+    _steady_band: tuple[int, ...] = field(default=(), init=False)
+    """The last band that `is_steady` has found right, with all that it follows from."""
 
     def __post_init__(self, stored_rows: Iterable[Sequence[int]]) -> None:
         self.rows = deque(Row(*row) for row in stored_rows)
@@ -137,17 +137,19 @@ class PriceProtection:
         is_far = moved >= self.reference_price * _REFERENCE_MOVES_BPS
         return is_far and now_ns - self.reference_since_ns >= REFERENCE_HOLDS_NS
 
-    def is_steady(self, now_ns: int, band: tuple[int, int], width: int, tick_size: int) -> bool:
+    def is_steady(self, now_ns: int, low: int, high: int, width: int, tick_size: int) -> bool:
         """Whether there is no limit state, `update_reference` would change nothing, and a
-        limit-up-limit-down band of so many times the usual width would be `band`."""
+        limit-up-limit-down band of so many times the usual width would have these edges."""
         if self.limit_since_ns or now_ns >= self._first_row_leaves_ns:
             return False
         if self._count and self._mean_has_moved(now_ns):
             return False
-        terms = self.reference_price, self.luld_bps * width, tick_size
-        if terms != self._last_band[0]:
-            self._last_band = terms, luld_band(*terms)
-        return band == self._last_band[1] or not self.luld_bps
+        band = low, high, self.reference_price, self.luld_bps, width, tick_size
+        if band != self._steady_band and self.luld_bps:
+            if (low, high) != luld_band(self.reference_price, self.luld_bps * width, tick_size):
+                return False
+            self._steady_band = band
+        return True
 
     def is_due(self, now_ns: int) -> bool:
         """Whether elapsed time may change the history, and so the reference price or the range."""

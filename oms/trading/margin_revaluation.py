@@ -54,16 +54,17 @@ def revaluation_is_due(state: ExchangeState, now_ns: int) -> bool:
     )
 
 
-def revalue(state: ExchangeState) -> list[Event]:
-    """Take the marks that are due, unless the previous revaluation is still under way."""
+def revalue(state: ExchangeState, places: Iterable[int] | None = None) -> list[Event]:
+    """Take the marks that are due, unless the previous revaluation is still under way. `places`
+    limits the search to these instruments."""
     ledger = state.ledger
     if ledger is None or _is_busy(state):
         return []
-    now_ns = state.last_time_ns
+    now_ns, listings, securities = state.last_time_ns, state.listing_list, ledger.security_list
     due = [
         (security, price)
-        for listing, security in zip(state.listing_list, ledger.securities.values(), strict=True)
-        if (price := listing.mark_price) != security.mark
+        for at in (range(len(listings)) if places is None else places)
+        if (price := listings[at].mark_price) != (security := securities[at]).mark
         and now_ns - security.marked_ns >= ledger.revalue_ns
     ]
     if not state.rules.revalues_in_pieces:

@@ -97,14 +97,24 @@ def times_of_looks(state: ExchangeState, now_ns: int) -> Iterator[int]:
 
 
 @stage_of(StageKind.WATCH_QUOTES)
-def _watch_quotes(turn: StageRun, done: int) -> Stages:
-    return visit_listings(turn, done, _to_look_at, _take_look)
+def _watch_quotes(turn: StageRun, done: int, moved: tuple[int, ...] | None = None) -> Stages:
+    """With `moved`, collect the places of the new marks there, and end with their revaluation."""
+    rest = visit_listings(turn, done, _to_look_at, _take_look)
+    if moved is None:
+        return rest
+    assert turn.state.ledger is not None, "nobody counts"
+    listings, securities = turn.state.listing_list, turn.state.ledger.security_list
+    end = rest[0][1] if rest else len(listings)
+    moved += tuple(at for at in range(done, end) if listings[at].mark_price != securities[at].mark)
+    if rest:
+        return (stage(StageKind.WATCH_QUOTES, end, moved),)
+    return (stage(StageKind.WATCH_ACCOUNTS, moved),)
 
 
 def _to_look_at(
     turn: StageRun, first: int, listings: list[Listing]
 ) -> Iterator[tuple[int, tuple[int, int]]]:
-    turn.spend(len(listings) * 3 // 2)
+    turn.spend(len(listings))
     return _unsteady(turn.state, first, listings, turn.state.last_time_ns)
 
 
@@ -114,30 +124,34 @@ def _unsteady(
     """The screen of `_look_at`: places, each with its `_book_prices`. A look changes nothing while
     the last quote stands, is the range of the mark, and encloses all prices that it could move."""
     assert state.ledger is not None, "nobody counts"
-    rules, securities = state.mark_rules, state.ledger.securities
-    marks = [securities[each.symbol].mark for each in listings]
-    old_ns, oldest_ns = now_ns - rules.quote_s * _SECOND_NS, now_ns - STANDING_NS
-    books = _all_book_prices(state, first, [mark or 1 for mark in marks])
-    for place, listing, mark, book in zip(count(first), listings, marks, books):
+    quote_s = state.mark_rules.quote_s
+    marks = [each.mark or 1 for each in state.ledger.security_list[first : first + len(listings)]]
+    old_ns, oldest_ns = now_ns - quote_s * _SECOND_NS, now_ns - STANDING_NS
+    books = _all_book_prices(state, first, marks)
+    for place, listing, mark, (bid, offer) in zip(count(first), listings, marks, books):
         if listing.trading_state != TRADING:
             continue
-        quotes, pull, (bid, offer) = listing.quotes, listing.pull, book
-        if not quotes:
-            stands = book == ANY_PRICE
+        quotes, (floor, ceiling) = listing.quotes, listing.mark_range
+        if floor != bid or ceiling != offer:
+            stands = False
+        elif not quotes:
+            stands = not bid and offer == NO_OFFER
+        elif (last := quotes[-1]).bid != bid or last.offer != offer or not quote_s:
+            stands = False
         elif len(quotes) == 1:
-            stands = quotes[0][1:] == book != ANY_PRICE
+            stands = bid > 0 or offer != NO_OFFER
         else:
-            stands = quotes[-1][1:] == book and quotes[-1][0] <= old_ns and quotes[1][0] > oldest_ns
+            stands = last.since_ns <= old_ns and quotes[1].since_ns > oldest_ns
+        pull = listing.pull
         if not (
             stands
-            and listing.mark_range == book
             and bid <= mark <= offer
-            and bid <= listing.traded_price <= offer
+            and bid <= (listing.kept_price or listing.traded_price) <= offer
             and (pull is None or (bid <= pull.trusted <= offer and not any(pull[2:])))
-            and (not listing.self_trade_mark or _near_the_mark(listing, *book) == book)
-            and not (listing.away_bid or listing.move or (quotes and not rules.quote_s))
+            and (not listing.self_trade_mark or _near_the_mark(listing, bid, offer) == (bid, offer))
+            and not (listing.away_bid or listing.move)
         ):
-            yield place, book
+            yield place, (bid, offer)
 
 
 def _take_look(turn: StageRun, listing: Listing, book: tuple[int, int] | None = None) -> None:

@@ -209,8 +209,8 @@ def _to_watch(
             if listing.away_bid or listing.away_ask or listing.routed or listing.collected:
                 found.append((place,))
             elif protection is not None and listing.trading_state == TRADING:
-                band = listing.band_low, listing.band_high
-                if not protection.is_steady(now_ns, band, width, listing.tick_size):
+                low, high = listing.band_low, listing.band_high
+                if not protection.is_steady(now_ns, low, high, width, listing.tick_size):
                     found.append((place,))
                 elif listing.special and not listing.is_busy:
                     units += 4

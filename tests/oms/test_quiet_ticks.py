@@ -20,6 +20,7 @@ from replicated_exchange.oms.commands import CommandKind as Kind
 from replicated_exchange.oms.handlers import market
 from replicated_exchange.oms.state import work
 from replicated_exchange.oms.state.price_protection_rules import NO_PROTECTION
+from replicated_exchange.oms.state.trading_state import Listing
 from replicated_exchange.oms.trading import mark_quotes, market_change_stages, price_protection
 from replicated_exchange.oms.version import CURRENT_RULES
 
@@ -104,6 +105,7 @@ def test_skipping_gives_the_events_and_the_state_of_visiting_everything(monkeypa
     tick = TICK
     if script == "thin":
         monkeypatch.setattr(market_change_stages, "SMALL_MARKET", 0)
+        monkeypatch.setattr(market, "_MANY_INSTRUMENTS", 0)
         tick = Kind.WORK_BRIEFLY, True, 10
     for number, (now_ns, command) in enumerate(SCRIPTS[script](seed, 500)):
         for each in (in_a_log(command), tick):
@@ -205,6 +207,27 @@ def test_a_revaluation_passes_the_accounts_without_a_new_mark(restarts):
     assert sorted(places) == [0, 1, 2, 20, 40, 60, 80, 100]
     holders = lab.state.ledger.securities["S0"].positions.values()
     assert {each.mark for each in holders} == {103_0000}
+
+
+@pytest.mark.parametrize("restarts", [False, True])
+def test_no_piece_searches_all_of_many_instruments_for_new_marks(monkeypatch, restarts):
+    monkeypatch.setattr(market_change_stages, "SMALL_MARKET", 0)
+    monkeypatch.setattr(market_change_stages, "_SCREENED_TOGETHER", 4)
+    monkeypatch.setattr(market, "_MANY_INSTRUMENTS", 11)
+    lab, reads = quiet_market(12, 2), Mock(wraps=Listing.mark_price.fget)
+    lab.run(*(lab.new_order("A0", BUY, 100, 103_0000, each) for each in ("S0", "S5", "S11")))
+    monkeypatch.setattr(Listing, "mark_price", property(reads))
+    lab.apply((Kind.WORK_BRIEFLY, True, 2))
+    counts = []
+    while lab.has_work:
+        if restarts:
+            lab.restart()
+        reads.reset_mock()
+        lab.apply((Kind.WORK_BRIEFLY, False, 2))
+        counts.append(len({call.args[0].symbol for call in reads.call_args_list}))
+    assert max(counts) == 4
+    marks = [each.mark for each in lab.state.ledger.security_list]
+    assert [at for at, mark in enumerate(marks) if mark == 103_0000] == [0, 5, 11]
 
 
 @pytest.mark.skipif(not native.IS_COMPILED, reason=native.WHY_NOT)

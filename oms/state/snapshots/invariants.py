@@ -63,7 +63,8 @@ def check_invariants(state: ExchangeState) -> None:
         stored, _ = state.store.record_counts()
         assert stored == known, f"the store has {stored} orders, sessions know {known}"
     if state.ledger is not None:
-        assert [*state.ledger.securities] == [*state.listings], "securities are out of order"
+        symbols = [each.symbol for each in state.ledger.security_list]
+        assert symbols == [*state.ledger.securities] == [*state.listings], "securities are mixed up"
         _check_ledger(state.ledger, state.sessions.values())
         idle = list(filter(None, state.customers.accounts.values()))
         _check_places(state, state.ledger, len(idle))

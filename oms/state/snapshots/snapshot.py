@@ -709,7 +709,7 @@ def _restore_ledger(
     named = {name: values for name, values in later}  # noqa: C416
     ledger = Ledger(revalue_ns, lends_at_marks="lends_at_marks" in named)
     for symbol, *fields, volume, is_hard_to_borrow, splits in securities:
-        ledger.securities[symbol] = security = Security(symbol, 0, splits=list(map(tuple, splits)))
+        ledger.add_security(security := Security(symbol, 0, splits=list(map(tuple, splits))))
         _SECURITY.restore(security, fields)
         security.volume, security.is_hard_to_borrow = int(volume), is_hard_to_borrow
     for name, *_ in firms:  # in their own order, which differs once accounts have moved
