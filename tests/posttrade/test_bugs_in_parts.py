@@ -37,7 +37,7 @@ PARTS = {
         lambda _, events, *rest: any(is_unlucky(e) for _, e in events),
     ),
     "surveillance": (AlertWriter, "_take", lambda _, monitor, batches: has_it(batches)),
-    "history": (Recorder, "take", lambda _, batch: has_it([batch])),
+    "history": (Recorder, "take_usual", lambda _, batches, place: has_it(batches[place:])),
 }
 
 
