@@ -342,11 +342,11 @@ def growth(orders: int) -> Run:
     return run_growth(orders)
 
 
-@verb(bench, "sustained", "exchange dev bench sustained --start 20000")
-@_number("--start", 10_000, 100, 900_000, "The first rate to try, in requests per second.")
+@verb(bench, "sustained", "exchange dev bench sustained --first-rate 20000")
+@_number("--first-rate", 10_000, 100, 900_000, "The first rate to try, in requests per second.")
 @click.option("--program", type=_PROGRAM, callback=_installation, help=f"Measure {_PROGRAM_IS}.")
 @json_option
-def sustained(start: int, program: Path | None, as_json: bool) -> int:
+def sustained(first_rate: int, program: Path | None, as_json: bool) -> int:
     """Find the rate that the default exchange sustains.
 
     Sends the mixed flow over FIX to all processes of `exchange init`. A rate counts if the answers,
@@ -356,7 +356,7 @@ def sustained(start: int, program: Path | None, as_json: bool) -> int:
     """
     from replicated_exchange.harness.bench.sustained import headline, run_sustained
 
-    facts = _run(run_sustained(start, program), "sustained")
+    facts = _run(run_sustained(first_rate, program), "sustained")
     if as_json:
         print_json(facts)
     elif not facts["problems"]:
