@@ -30,6 +30,7 @@ FIGURES: Final = {
     "failures": "Attempts of the consumer that have failed",
     "first_event_seq": "First event that the store or the archive has",
     "drafted": "Events that are prepared for the next segment of the archive",
+    "drafted_event_seq": "Last event that the archive has prepared or stored",
     "parts": "Number of the newest segment of the archive",
     "days": "Days that have a historical data file",
     "fails": "Open fails in the clearing ledger",
