@@ -11,12 +11,13 @@ import asyncio
 from collections.abc import Sequence
 from typing import Any, Final
 
-from replicated_exchange.cluster.gaps import Gaps, base_of
+from replicated_exchange.cluster.gaps import Gaps
 from replicated_exchange.cluster.tools import admin
 from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.nodes import Nodes
 from replicated_exchange.exchange.output import counted
+from replicated_exchange.posttrade.notifications.settings import OF_PARTITION
 
 LATE_S: Final = 60.0
 """As for the alert ExchangeReaderLags."""
@@ -43,8 +44,7 @@ async def add_lags(config: Config, node: dict[str, Any], parts: dict[str, Any]) 
     async def add(name: str, part: dict[str, Any]) -> None:
         position = part.get("drafted_event_seq" if name == "archive" else "event_seq")
         part["behind_s"] = None
-        # A part may read the log of another partition.
-        if position is not None and base_of(position) <= node["event_seq"]:
+        if position is not None and not name.startswith(OF_PARTITION):
             part |= await _lag(config, node, position)
 
     await asyncio.gather(*(add(name, part) for name, part in parts.items() if "behind" in part))
@@ -74,8 +74,7 @@ def _is_late(lag: dict[str, Any], uptime_s: float, limit_s: float) -> bool:
 
 
 def late_parts(parts: dict[str, Any], uptime_s: float) -> list[str]:
-    """Warnings. The archive reads no events while it completes a segment, and the nodes have their
-    own warning for it."""
+    """Warnings. The nodes have their own for the archive."""
     return [
         f"WARNING: {name} is {lag_text(part)}: {_RUNBOOK}"
         for name, part in parts.items()

@@ -12,6 +12,7 @@ from replicated_exchange.exchange.config.sites import waiting_text
 from replicated_exchange.exchange.http_client import readiness
 from replicated_exchange.exchange.records.lags import lag_text
 from replicated_exchange.exchange.serving_records import STANDBY_PATH, first_answer
+from replicated_exchange.posttrade.notifications.settings import OF_PARTITION
 
 _TIMEOUT_S = 1.0
 
@@ -30,8 +31,8 @@ async def post_trade_status(
     if found is None or "parts" not in found[1]:
         return {"reachable": False, "http": str(config.addresses.posttrade), "parts": {}}
     address, parts = found[0].http, found[1]["parts"]
-    for part in parts.values():
-        if (waits or part["problem"]) and "event_seq" in part:
+    for name, part in parts.items():
+        if (waits or part["problem"]) and "event_seq" in part and not name.startswith(OF_PARTITION):
             part["behind"] = max(Gaps(gaps).count(part["event_seq"], last_event_seq), 0)
     return {"reachable": True, "http": str(address), "parts": parts}
 

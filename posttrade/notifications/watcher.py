@@ -34,7 +34,7 @@ from replicated_exchange.posttrade.notifications.database import (
 )
 from replicated_exchange.posttrade.notifications.messages import Alert, Message, Topic
 from replicated_exchange.posttrade.notifications.outbox import Outbox
-from replicated_exchange.posttrade.notifications.settings import NotificationSettings
+from replicated_exchange.posttrade.notifications.settings import OF_PARTITION, NotificationSettings
 from replicated_exchange.posttrade.restore_confirmation import LaterEvents, Takeover
 
 _OF_ACCOUNTS: Final[dict[int, tuple[Topic, Callable[[int, int, Any], Message]]]] = {
@@ -213,7 +213,7 @@ class Reactions:
 
 def watcher_name(partition: int) -> str:
     """The consumer of home's post-trade process that reads the log of a partition."""
-    return f"notifications-partition-{partition}" if partition else "notifications"
+    return f"{OF_PARTITION}{partition}" if partition else "notifications"
 
 
 class Watcher(Consumer):

@@ -3,11 +3,15 @@
 from __future__ import annotations
 
 import asyncio
+from unittest.mock import AsyncMock, MagicMock
 
 import pytest
 from support.embedded import CALM, embedded_exchange
 
-from replicated_exchange.exchange.records.lags import late_parts, signer_lines
+from replicated_exchange.cluster.gaps import SHARD_NUMBERS
+from replicated_exchange.cluster.tools import admin
+from replicated_exchange.exchange.records import posttrade_status
+from replicated_exchange.exchange.records.lags import add_lags, late_parts, signer_lines
 from replicated_exchange.harness.local import WITH_POST_TRADE
 from replicated_exchange.posttrade.audit.signing_node import SigningNode
 from replicated_exchange.posttrade.follower import ConsumerRunner
@@ -73,3 +77,21 @@ def test_only_a_long_lag_of_a_running_exchange_is_a_warning(behind_s, uptime_s, 
     lag = {"node_id": 1, "behind": 5, "behind_s": behind_s, "problem": ""}
     of_signers = signer_lines([lag], [{"node_id": 1, "uptime_s": uptime_s}], 60)[1:]
     assert (len(late_parts({"store": lag, "archive": lag}, uptime_s)), len(of_signers)) == warnings
+
+
+@pytest.mark.parametrize("problem", ["", "no node answers"])
+@pytest.mark.parametrize("position", [0, SHARD_NUMBERS + 5])
+async def test_the_reader_of_another_partition_is_not_compared_with_these_nodes(
+    monkeypatch, position, problem
+):
+    parts = {
+        name: {"event_seq": event_seq, "behind": 7, "problem": problem}
+        for name, event_seq in (("notifications", 0), ("notifications-partition-1", position))
+    }
+    answer = AsyncMock(return_value=(MagicMock(), {"parts": parts}))
+    monkeypatch.setattr(posttrade_status, "first_answer", answer)
+    monkeypatch.setattr("replicated_exchange.exchange.records.lags.Nodes", MagicMock())
+    monkeypatch.setattr(admin, "query", AsyncMock(return_value=90 * 10**9))
+    parts = (await posttrade_status.post_trade_status(None, 500))["parts"]
+    await add_lags(None, {"node_id": 1, "event_seq": 500}, parts)
+    assert [(each["behind"], each["behind_s"]) for each in parts.values()] == [(500, 90), (7, None)]
