@@ -162,7 +162,7 @@ class Archiver:
             ahead.close()
 
     async def _discard_ahead(self) -> None:
-        """Also delete what a killed process has left."""
+        """Also delete what a failed draft or a killed process has left."""
         self._close_ahead()
         for folder in self._ahead_folders:
             await asyncio.get_running_loop().run_in_executor(self._ahead_thread, discard, folder)
@@ -256,6 +256,8 @@ class Archiver:
             if begun:
                 self._drafted_seq, holding = first - 1, _best(holdings, first)
                 await self._call(draft.continue_in, self._drafts)
+            else:
+                await self._discard_ahead()
             node_id = await self._gather(draft, leader, holding, first)
             async with self._read_ahead(draft, leader).reading(self._nodes, node_id):
                 await self._seal(archive, draft, leader, after)

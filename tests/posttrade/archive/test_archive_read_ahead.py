@@ -13,6 +13,7 @@ import pytest
 from archive_lab import archive_lab
 
 from replicated_exchange.cluster.codec import LogFacts, Standing, pack
+from replicated_exchange.cluster.retention.client import NodeFailure
 from replicated_exchange.cluster.storage.event_store import Record
 from replicated_exchange.exchange.data_files import unknown_files
 from replicated_exchange.harness.local import wait_for
@@ -60,7 +61,7 @@ async def test_only_events_that_continue_the_archive_are_taken(
 
 @pytest.mark.embedded
 async def test_the_archive_keeps_up_beside_slow_segments_and_loses_nothing(tmp_path, monkeypatch):
-    seal, add, drafted = Archiver._seal, Draft.add_events, []
+    seal, gather, add, drafted = Archiver._seal, Archiver._gather, Draft.add_events, []
     state = SimpleNamespace(is_held=False, waits=False, fault="")
 
     async def slow_seal(*arguments):
@@ -81,15 +82,22 @@ async def test_the_archive_keeps_up_beside_slow_segments_and_loses_nothing(tmp_p
             raise OSError(errno.ENOSPC, "full")
         return add(draft, records)
 
+    async def failing_gather(archiver, draft, *more):
+        if draft.events and state.fault == "node":
+            state.fault = ""
+            raise NodeFailure("it has stopped")
+        return await gather(archiver, draft, *more)
+
     async def has_drafted(event_seq):
         return (await lab.part_status("archive"))["drafted_event_seq"] >= event_seq
 
     monkeypatch.setattr(Archiver, "_seal", slow_seal)
+    monkeypatch.setattr(Archiver, "_gather", failing_gather)
     monkeypatch.setattr(Draft, "add_events", add_events)
     changes = {"archive.folder": '"archive"', "store.enabled": "false"}
     async with archive_lab(tmp_path, changes) as lab:
         await lab.start()
-        for fault in ("", "", "", "seal", "disk", "kill"):
+        for fault in ("", "", "", "node", "seal", "disk", "kill"):
             await lab.trade(3)
             state.is_held, state.waits, parts = True, False, len(lab.archive.numbers())
             await lab.attempt("archive", "flush", "--timeout", 1)
@@ -98,6 +106,8 @@ async def test_the_archive_keeps_up_beside_slow_segments_and_loses_nothing(tmp_p
             await wait_for(partial(has_drafted, (await lab.events())[-1][0]), "it keeps up", 30)
             assert len(lab.archive.numbers()) == parts
             assert list(unknown_files(lab.config.data_dir)) == []
+            files_of_events = [*lab.config.data_dir.glob("posttrade/archive/draft*/0.tmp")]
+            assert (len(files_of_events), state.fault) == (2, "")
             if fault == "kill":
                 await lab.local.kill("posttrade")
                 await lab.start("posttrade")
