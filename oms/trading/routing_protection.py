@@ -25,6 +25,7 @@ from replicated_exchange.oms.state.trading_state import TRADING, Listing
 from replicated_exchange.oms.state.work import JobKind
 from replicated_exchange.oms.state.work_progress import BestPrices, Progress
 from replicated_exchange.oms.terms import Instruction
+from replicated_exchange.oms.trading.fair_access_commitments import stands_still
 from replicated_exchange.oms.trading.routing import NO_ODD_LOTS
 from replicated_exchange.oms.trading.turn_rules import price_of_peg
 from replicated_exchange.oms.trading.work import start_job
@@ -184,5 +185,7 @@ def _is_behind(state: ExchangeState, listing: Listing) -> bool:
         return True
     if not listing.pegs or (best := best_prices(state, listing)) == listing.pegged_to:
         return False
-    orders = listing.pegs.may_move(0, *best)
+    orders = iter(listing.pegs.may_move(0, *best))
+    if listing.delayed and state.rules.still_pegs_are_not_behind:
+        orders = (each for each in orders if not stands_still(state, listing, each))
     return any(each.price != price_of_peg(each, listing, *best) for each in orders)

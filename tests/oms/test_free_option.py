@@ -15,6 +15,7 @@ from replicated_exchange.oms.accounts.quote_guard import QuoteRules
 from replicated_exchange.oms.commands import CommandKind as Kind
 from replicated_exchange.oms.commands import SetMarginRules
 from replicated_exchange.oms.events import CancelReason, EventKind
+from replicated_exchange.oms.events.routing import OF_THE_ROUTER
 from replicated_exchange.oms.events.users import TO_WEB_GATEWAYS, UserRole
 from replicated_exchange.oms.state import fair_access
 from replicated_exchange.oms.terms import Instruction
@@ -101,6 +102,23 @@ def test_a_pegged_order_that_stands_in_the_way_cannot_be_moved_away():
     market.waits(BUY, 1_000, 100.10, tif=IOC)
     market.order("B", BUY, 1, 100.00)
     assert market.taken() == 0
+
+
+def test_a_peg_that_stands_still_gives_a_restored_node_no_further_work():
+    prices = "AAPL", money(99.80), 100, money(100.20), 100
+    quote = Kind.REPORT_VENUE, OF_THE_ROUTER, "V", True, 0, (prices,)
+    running, restored = markets = Bump(), Bump()
+    for market in markets:
+        market.do(Kind.SET_ROUTING, True, 5_000, (("V", 0, 0),))
+        market.run(quote)
+        market.order("B", SELL, 1_000, peg_offset=money(0.09), **MIDPOINT)
+        market.waits(BUY, 1_000, 100.10, tif=IOC)
+        market.order("B", BUY, 1, 100.00)
+    restored.restart()
+    better = "AAPL", money(100.02), 100, money(100.20), 100
+    for each in (quote, (*quote[:-1], (better,))):
+        assert running.apply(each) == restored.apply(each)
+        assert [*running.machine.snapshot_parts()] == [*restored.machine.snapshot_parts()]
 
 
 def test_a_waiting_pegged_order_cannot_be_moved_away():
