@@ -65,6 +65,8 @@ class RecordingDisk(RealDisk):
     def do(self, action: Callable[..., Any], handle: int | None, *arguments: Any) -> Any:
         """Make a call and note it."""
         name, caller = action.__name__, sys._getframe(2).f_code.co_name
+        if caller == "sync_in_steps":  # each of its users can be left out alone
+            caller = sys._getframe(3).f_code.co_name
         if (caller, name) in self.left_out:
             self.left_out_calls += 1
             return None
