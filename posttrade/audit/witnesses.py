@@ -21,6 +21,7 @@ from replicated_exchange.posttrade.audit.questions import (
 from replicated_exchange.posttrade.consumer import Unavailable
 
 PATIENCE_S: Final = 60.0
+_FIRST_TURN_S: Final = 1.0
 
 
 class NotKept(Unavailable):
@@ -100,11 +101,15 @@ class Witnesses:
         return answers
 
     def _ask_any(self, *request: Any) -> bytes:
+        """Each node has a short turn first, so that one stuck signer delays no proof."""
         answers: dict[int, Answer] = {}
-        for node in sorted(self._nodes, key=lambda node: node not in self._good):
-            answers |= self._client.ask([node], (TREE_QUERY, *request), PATIENCE_S)
-            if answers[node].state == State.DONE:
-                return bytes(answers[node].value)
+        nodes = sorted(self._nodes, key=lambda node: node not in self._good)
+        for patience_s in (_FIRST_TURN_S, PATIENCE_S):
+            for node in nodes:
+                answers |= self._client.ask([node], (TREE_QUERY, *request), patience_s)
+                if answers[node].state == State.DONE:
+                    return bytes(answers[node].value)
+            nodes = [node for node in nodes if answers[node].state == State.WAITS]
         raise self._refusal(answers)
 
     def _refusal(self, answers: Mapping[int, Answer]) -> Unavailable:

@@ -14,7 +14,7 @@ from replicated_exchange.posttrade.audit.archive_check import check_segments
 from replicated_exchange.posttrade.audit.leaves import read_leaf
 from replicated_exchange.posttrade.audit.notes import Invalid, PrivateKey
 from replicated_exchange.posttrade.audit.prover import Prover
-from replicated_exchange.posttrade.audit.questions import State
+from replicated_exchange.posttrade.audit.questions import Answer, State
 from replicated_exchange.posttrade.consumer import Unavailable
 
 
@@ -298,3 +298,22 @@ def test_an_archive_that_was_signed_again_is_found_with_the_true_keys(lab):
     others = [PrivateKey.new(f"node-{node}").key for node in lab.node_ids]
     holding, problems, _ = check_segments(lab.parts, others)
     assert (holding, len(problems)) == (0, 3)
+
+
+@pytest.mark.parametrize(
+    ("needs_s", "waited_s"), [((0, 0, 0), 0), ((999, 0, 0), 1), ((30, 30, 30), 33)]
+)
+def test_a_leaf_waits_for_a_busy_signer_only_if_all_are_busy(tmp_path, needs_s, waited_s):
+    lab, waits = SignerLab(tmp_path), []
+    lab.add(10)
+    leaf, ask = lab.nodes.leaf(lab.trees[0], 5), lab.ask
+
+    def slowly(nodes, request, patience_s):
+        (node,) = nodes
+        waits.append(min(needs_s[node - 1], patience_s))
+        is_busy = needs_s[node - 1] > patience_s
+        return {node: Answer(State.WAITS, "busy")} if is_busy else ask(nodes, request)
+
+    lab.ask = slowly
+    assert lab.nodes.leaf(lab.trees[0], 5) == leaf
+    assert sum(waits) == waited_s
