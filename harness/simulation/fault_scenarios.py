@@ -98,18 +98,21 @@ def _alone_with_a_stale_node(nemesis: Nemesis) -> Steps:
 
 def _disk_lost_leader_cut_off(nemesis: Nemesis) -> Steps:
     """The right to vote. (1) An entry is on the leader and on nearly a majority besides; (2) one of
-    these loses its disk; (3) the leader is cut off. The remaining nodes must not elect a leader
-    without that entry."""
+    these loses its disk, and gets its backup if the run keeps any; (3) the leader is cut off. The
+    remaining nodes must not elect a leader without that entry."""
     leader = nemesis.leader
     if leader is None or leader.core is None:
         return False
     others = _shuffled(nemesis, nemesis.others(leader))
     half = len(nemesis.members) // 2
     holders, behind = others[:half], others[half:]
+    if holders[0].keeps_backups:  # it makes one at each start, and its first one has no vote
+        holders[0].crash(power_loss=False)
+        holders[0].start_after(0.002)
     nemesis.cut([leader, *holders], behind)
     known = nemesis.checks.newest_committed
     yield lambda: nemesis.checks.newest_committed > known
-    if not nemesis.wipe(holders[0]):
+    if not (nemesis.put_backup_back(holders[0], nemesis.world.rng) or nemesis.wipe(holders[0])):
         return False
     holders[0].start_after(0.002)
     nemesis.fabric.blocked.clear()

@@ -6,6 +6,7 @@ import contextlib
 import errno
 from collections.abc import Callable
 from dataclasses import dataclass
+from random import Random
 
 from replicated_exchange.harness.simulation.checks import Checks
 from replicated_exchange.harness.simulation.clocks import has_wrong_clocks
@@ -219,6 +220,16 @@ class Nemesis:
         if may_lose := self.may_lose_disk(member):
             member.wipe()
         return may_lose
+
+    def put_backup_back(self, member: SimulatedNode, random: Random) -> bool:
+        """The same, but last night's backup takes the place of the disk, if there is one."""
+        if member.backup is None or not self.may_lose_disk(member):
+            return False
+        disk, log = member.backup
+        member.crash(power_loss=False)
+        self.checks.put_back(member, log)
+        member.disk = disk.copy(Random(random.random()))
+        return True
 
     def _lose_disk(self, member: SimulatedNode) -> None:
         if self.wipe(member):

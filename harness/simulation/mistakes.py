@@ -123,15 +123,9 @@ class Operator:
         return disk
 
     def _put_old_folder(self, member: SimulatedNode) -> None:
-        """Last night's backup."""
-        if member.backup is None or not self._nemesis.may_lose_disk(member):
-            return
-        disk, log = member.backup
-        member.crash(power_loss=False)
-        self._nemesis.checks.put_back(member, log)
-        member.disk = disk.copy(Random(self._random.random()))
-        self._note("old folder", member)
-        self._start_soon(member)
+        if self._nemesis.put_backup_back(member, self._random):
+            self._note("old folder", member)
+            self._start_soon(member)
 
     def _copy_folders(self, member: SimulatedNode) -> None:
         """To a new disk, of one node or of all of them."""

@@ -47,10 +47,11 @@ _NODES = NodeSettings(
 )
 SAME_LEADER_AGAIN = "same leader again"
 """It needs five members."""
+DISK_LOST = "disk lost, leader cut off"
 SCENARIO_NAMES = (
     SAME_LEADER_AGAIN,
     "alone with a stale node",
-    "disk lost, leader cut off",
+    DISK_LOST,
     "disk lost after an acknowledgement",
     "terms that nobody sees",
     "a vote that comes twice",

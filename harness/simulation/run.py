@@ -31,7 +31,12 @@ from replicated_exchange.harness.simulation.node_changes import (
     spares_of,
 )
 from replicated_exchange.harness.simulation.observers import ObserverFaults, observers_of
-from replicated_exchange.harness.simulation.options import SAME_LEADER_AGAIN, Options, draw_options
+from replicated_exchange.harness.simulation.options import (
+    DISK_LOST,
+    SAME_LEADER_AGAIN,
+    Options,
+    draw_options,
+)
 from replicated_exchange.harness.simulation.sites import SiteRun, has_sites
 from replicated_exchange.harness.simulation.upgrades import Upgrader, has_upgrade
 from replicated_exchange.harness.simulation.world import Violation, World
@@ -187,6 +192,8 @@ class Run:
             self._observer_faults = ObserverFaults(self.nemesis, self.observers, Random(seed * 11))
         elif apart.random() < _MISTAKES_SHARE:
             self._operator = Operator(self.nemesis, Random(seed * 3 + 1), keeps_logs=keeps_logs)
+            if scenario is None:
+                self.world.after(0.15, self._scenarios.begin_with, DISK_LOST)
         has_snapshots = options.nodes.snapshot_after_bytes < _NO_SNAPSHOTS_BYTES
         if self.observers or (has_snapshots and apart.random() < _AUDITED_SHARE):
             self._auditor = Auditor(self.world, self.members + self.observers, Random(seed * 7 + 1))
