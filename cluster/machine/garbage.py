@@ -33,7 +33,8 @@ def keep_buffers() -> None:
     """Let the heap keep the memory of large buffers between their uses.
 
     glibc returns memory to the kernel above thresholds that follow the largest block freed so far
-    (mallopt(3)). A drop copy would get new pages for the reports of nearly each batch."""
+    (mallopt(3)). A drop copy would get new pages for the reports of nearly each batch, and a node
+    would return a huge page and take a new one many times a second."""
     bytes(_BUFFER_BYTES_MAX)
 
 

@@ -41,6 +41,7 @@ from replicated_exchange.exchange.config.partitions import check_none_removed
 from replicated_exchange.exchange.config.process_table import (
     DROP_COPY,
     FIX,
+    MARKET_DATA,
     NODE,
     OPERATIONS,
     OUCH,
@@ -268,7 +269,7 @@ async def _under_known_rules(
 
 async def _serve_once(config: Config, process: Process, make: Factory, stop: asyncio.Event) -> bool:
     """Run a service once; returns True if it returned by itself."""
-    if process.kind in (FIX, DROP_COPY, POST_TRADE) and system.owns_process():
+    if process.kind in (NODE, FIX, DROP_COPY, MARKET_DATA, POST_TRADE) and system.owns_process():
         keep_buffers()
     try:
         service: Any = make()
