@@ -230,7 +230,8 @@ class Rules:
         self.completes_instruments = since_6
         """A tick or a phase that reaches an instrument gives it enough room for routine work."""
         self.still_pegs_are_not_behind = since_7
-        """A venue's quote starts no work for a pegged order that fair access holds at its price."""
+        """A venue's quote starts no work for a pegged order that fair access holds at its price.
+        That order follows again when its account moves to another firm."""
         self.ticks_skip_the_unchanged = since_7
         """A tick spends only a glance on an instrument in which nothing is due, and a revaluation
         on an account without a new mark."""

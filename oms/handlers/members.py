@@ -118,6 +118,9 @@ def carry_out_move(state: ExchangeState, name: str, firm: str) -> list[Event]:
         if state.statuses.of(party, by_firm=True):
             state.statuses.set(party, int(Status.ACTIVE), by_firm=True)
     state.move_account(name, firm)
+    if state.rules.still_pegs_are_not_behind:
+        for symbol in state.fair_access.waiting:  # its pegged orders may have stood still
+            state.listings[symbol].pegged_to = None
     symbols = _regroup_orders(state, sessions, firm)
     orders = sum(len(session.open_orders) for session in sessions)
     rows = tuple((*party, status) for party, status in kept.items())

@@ -279,3 +279,18 @@ def test_a_pause_of_a_market_maker_that_cancels_a_waiting_order_is_reported(wait
     assert market.cancels() == [(100, "HALTED_BY_STATUS")]
     halts = [(e.symbol, e.firm, e.until_ns) for e in of_kind(events, EventKind.HALT_LOCKED)]
     assert halts == [("AAPL", "F", pause_ns and market.now_ns + pause_ns)] * waits
+
+
+@pytest.mark.parametrize("restarts", [False, True])
+def test_a_peg_follows_again_when_its_account_leaves_the_firm_that_waits(restarts):
+    market = Bump()
+    market.do(Kind.MOVE_ACCOUNT, "Y", market.state.accounts["A"].firm, False)
+    market.order("Y", SELL, 1_000, peg_offset=money(0.09), **MIDPOINT)
+    market.waits(BUY, 1_000, 100.10, tif=IOC)
+    market.order("X", BUY, 1, 100.00)
+    assert [each.price for each in market.listing.pegs] == [money(100.09)]
+    assert of_kind(market.do(Kind.MOVE_ACCOUNT, "Y", "OTHER", True), "ACCOUNT_MOVED")
+    if restarts:
+        market.restart()
+    market.order("X", BUY, 1, 99.00)
+    assert [each.price for each in market.listing.pegs] == [money(100.14)]
