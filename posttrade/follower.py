@@ -90,7 +90,7 @@ class ConsumerRunner:
     def facts(self) -> dict[str, Any]:
         """The consumer's entry in /status."""
         facts = {"event_seq": self.number, "behind": self.behind, "failures": self.failures}
-        return facts | self._consumer.facts()
+        return facts | {"is_starting": not self.openings} | self._consumer.facts()
 
     async def run(self) -> None:
         """Follow until canceled. After any failure the consumer starts again from what it has

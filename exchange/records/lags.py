@@ -11,13 +11,12 @@ import asyncio
 from collections.abc import Sequence
 from typing import Any, Final
 
-from replicated_exchange.cluster.gaps import Gaps
 from replicated_exchange.cluster.tools import admin
+from replicated_exchange.cluster.tools.consumer_lags import events_after, position_of
 from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.nodes import Nodes
 from replicated_exchange.exchange.output import counted
-from replicated_exchange.posttrade.notifications.settings import OF_PARTITION
 
 LATE_S: Final = 60.0
 """As for the alert ExchangeReaderLags."""
@@ -26,7 +25,7 @@ _RUNBOOK: Final = "see 'A reader is stopped or behind' in docs/operate/runbooks.
 
 
 async def _lag(config: Config, node: dict[str, Any], position: int) -> dict[str, Any]:
-    behind = Gaps(node.get("event_gaps", ())).count(position, node["event_seq"])
+    behind = events_after(position, node)
     if not behind:
         return {"behind": 0, "behind_s": 0.0}
     nodes, node_id = Nodes(config), node["node_id"]
@@ -42,9 +41,12 @@ async def add_lags(config: Config, node: dict[str, Any], parts: dict[str, Any]) 
     """Measure the parts of the post-trade process against the status of a node."""
 
     async def add(name: str, part: dict[str, Any]) -> None:
-        position = part.get("drafted_event_seq" if name == "archive" else "event_seq")
         part["behind_s"] = None
-        if position is not None and not name.startswith(OF_PARTITION):
+        if (position := position_of(name, part)) is None:
+            return
+        if part.get("is_starting"):  # a script must not take it for up to date
+            part["behind"] = events_after(position, node)
+        else:
             part |= await _lag(config, node, position)
 
     await asyncio.gather(*(add(name, part) for name, part in parts.items() if "behind" in part))

@@ -6,13 +6,13 @@ from collections.abc import Sequence
 from typing import Any
 
 from replicated_exchange.cluster.gaps import Gaps
+from replicated_exchange.cluster.tools.consumer_lags import OF_PARTITION
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.config.process_table import POST_TRADE
 from replicated_exchange.exchange.config.sites import waiting_text
 from replicated_exchange.exchange.http_client import readiness
 from replicated_exchange.exchange.records.lags import lag_text
 from replicated_exchange.exchange.serving_records import STANDBY_PATH, first_answer
-from replicated_exchange.posttrade.notifications.settings import OF_PARTITION
 
 _TIMEOUT_S = 1.0
 
@@ -69,6 +69,8 @@ def _lag(part: dict[str, Any]) -> str:
     if part["problem"] and "event_seq" in part:
         place = f" after event {part['event_seq']}" if part["event_seq"] else ""
         return f"waits{place} ({lag_text(part)})" if part.get("behind_s") else f"waits{place}"
+    if part.get("is_starting"):
+        return "is starting"
     drafted = f" ({part['drafted']:,} not yet archived)" if part.get("drafted") else ""
     return lag_text(part) + drafted
 

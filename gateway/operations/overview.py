@@ -21,6 +21,7 @@ from replicated_exchange.cluster.replica import Action
 from replicated_exchange.cluster.server.http_library import aiohttp, tcp_connector
 from replicated_exchange.cluster.settings import Address
 from replicated_exchange.cluster.spares import IS_READY, WAITS
+from replicated_exchange.cluster.tools.consumer_lags import events_after, position_of
 from replicated_exchange.cluster.tools.topology import LAG_S_MAX, topology
 from replicated_exchange.cluster.tools.topology import problems as member_problems
 from replicated_exchange.gateway.dates import Dates
@@ -283,7 +284,9 @@ class Overview:
             "feed": None if feed is None else feed_lines(feed),
             "gateways": [_gateway(name, rows) for name, rows in by_gateway.items()],
             "processes": list(map(_process, processes, problems)),
-            "postTrade": [row for each in post_trade if each for row in _post_trade_parts(each)],
+            "postTrade": [
+                row for each in post_trade if each for row in _post_trade_parts(each, leader)
+            ],
             "sessions": _sessions(by_gateway, session.upper()),
             "market": None
             if market is None
@@ -438,12 +441,19 @@ def _process(process: Watched, problem: str | None) -> dict[str, Any]:
     }
 
 
-def _post_trade_parts(status: Any) -> list[dict[str, Any]]:
+def _events_behind(name: str, part: Any, leader: Any) -> int | None:
+    if part.get("is_starting"):
+        return None
+    position = position_of(name, part) if leader else None
+    return part.get("behind") if position is None else events_after(position, leader)
+
+
+def _post_trade_parts(status: Any, leader: Any) -> list[dict[str, Any]]:
     return [
         {
             "name": name,
             "eventSeq": part.get("event_seq"),
-            "behind": part.get("behind"),
+            "behind": _events_behind(name, part, leader),
             "problem": part["problem"] or part.get("alert"),
         }
         for name, part in status["parts"].items()

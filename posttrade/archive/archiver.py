@@ -113,7 +113,7 @@ class Archiver:
         """They take turns, because the draft that is being completed may have its events in one."""
         self._ahead: ReadAhead | None = None
         self._last: Manifest | None = None
-        self._first_event = 0
+        self._first_event, self._has_opened = 0, False
         self._last_own: Manifest | None = None
         """The same, unless a restored copy of this exchange has added segments."""
         self._behind = self._drafted = self._drafted_seq = self._failures = self._flush_through = 0
@@ -130,6 +130,7 @@ class Archiver:
             "drafted_event_seq": max(self._drafted_seq + ahead, last.last_event if last else 0),
             "failures": self._failures,
             "first_event_seq": self._first_event,
+            "is_starting": last is None and not self._has_opened,
             "parts": last.number if last else 0,
         }
 
@@ -139,7 +140,7 @@ class Archiver:
             try:
                 if archive is None:
                     await self._discard_ahead()
-                    archive = await self._call(self._open)
+                    archive, self._has_opened = await self._call(self._open), True
                 await self._archive_segment(archive)
                 continue
             except _OF_NODES as error:

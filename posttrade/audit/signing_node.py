@@ -23,6 +23,8 @@ from replicated_exchange.posttrade.audit.signer_link import Progress, SignerLink
 
 _LOOK_EVERY_S: Final = 1.0
 _AGAIN_S: Final = 5.0
+_STUCK_S: Final = 60.0
+"""The signer works in slices of seconds, so a request that takes this long is reported."""
 STEP_EVENTS: Final = 4_096
 """The signer gets about so many events at a time, which it hashes in some milliseconds."""
 STEP_EVENTS_MIN: Final = 1_024
@@ -54,6 +56,7 @@ class SigningNode(Node):
         self._due_s = system.monotonic() + checkpoint_s
         self._was_over = self._ends_day = False
         self._started_tree_s = self._stepped_s = self._next_step_s = 0.0
+        self._called_s: float | None = None
         self._task: asyncio.Task[None] | None = None
 
     async def start(self) -> None:
@@ -71,6 +74,12 @@ class SigningNode(Node):
     def condition(self) -> Condition:
         condition = super().condition()
         status, signed = condition.status, self._progress.signed_event
+        problem = self._problem
+        if self._called_s is not None and system.monotonic() - self._called_s > _STUCK_S:
+            problem = (
+                f"its signer has not answered for {_STUCK_S:.0f} s. Check that process, and the "
+                "load and the disk of its machine"
+            )
         status["signed_event_seq"] = signed
         status["hashed_event_seq"] = self._progress.hashed_event
         status["service_metrics"] = [
@@ -81,10 +90,10 @@ class SigningNode(Node):
                 "gauge",
                 signed,
             ),
-            ("signer_waits", "1 while this node cannot sign", "gauge", int(bool(self._problem))),
+            ("signer_waits", "1 while this node cannot sign", "gauge", int(bool(problem))),
         ]
-        if self._problem:
-            status["signer_warning"] = f"node {self.node_id} signs no checkpoints: {self._problem}"
+        if problem:
+            status["signer_warning"] = f"node {self.node_id} signs no checkpoints: {problem}"
         return condition
 
     # --- queries (questions.py) ---
@@ -212,5 +221,7 @@ class SigningNode(Node):
         events = self.events
         events.flush()
         situation = Situation(self._trees(), events.first_event_seq, events.next_event_seq - 1)
+        self._called_s = system.monotonic()
         answer, self._progress = await self._signer.call(situation, request)
+        self._called_s = None
         return answer

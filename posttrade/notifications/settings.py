@@ -14,8 +14,6 @@ from replicated_exchange.cluster.settings import Address, Text
 
 FILE_NAME: Final = "notifications/notifications.db"
 """Below DATA. The folder is not that of the store, which operators may delete."""
-OF_PARTITION: Final = "notifications-partition-"
-"""With a number, the name of the consumer that reads the log of another partition."""
 
 
 class MailSecurity(StrEnum):

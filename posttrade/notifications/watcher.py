@@ -12,6 +12,7 @@ from replicated_exchange.cluster.codec import Refusal
 from replicated_exchange.cluster.errors import ClientRefused
 from replicated_exchange.cluster.gaps import SHARD_NUMBERS, Gap
 from replicated_exchange.cluster.reader import EventReader, Piece, Position, ReadBatch
+from replicated_exchange.cluster.tools.consumer_lags import OF_PARTITION
 from replicated_exchange.oms.accounts.corporate_action_entitlements import ActionKind
 from replicated_exchange.oms.events import (
     CorporateActionApplied,
@@ -34,7 +35,7 @@ from replicated_exchange.posttrade.notifications.database import (
 )
 from replicated_exchange.posttrade.notifications.messages import Alert, Message, Topic
 from replicated_exchange.posttrade.notifications.outbox import Outbox
-from replicated_exchange.posttrade.notifications.settings import OF_PARTITION, NotificationSettings
+from replicated_exchange.posttrade.notifications.settings import NotificationSettings
 from replicated_exchange.posttrade.restore_confirmation import LaterEvents, Takeover
 
 _OF_ACCOUNTS: Final[dict[int, tuple[Topic, Callable[[int, int, Any], Message]]]] = {

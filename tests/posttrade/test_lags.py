@@ -12,7 +12,10 @@ from replicated_exchange.cluster.gaps import SHARD_NUMBERS
 from replicated_exchange.cluster.tools import admin
 from replicated_exchange.exchange.records import posttrade_status
 from replicated_exchange.exchange.records.lags import add_lags, late_parts, signer_lines
+from replicated_exchange.gateway.operations.overview import _post_trade_parts
 from replicated_exchange.harness.local import WITH_POST_TRADE
+from replicated_exchange.posttrade.archive.archiver import Archiver
+from replicated_exchange.posttrade.audit.signer_link import SignerLink
 from replicated_exchange.posttrade.audit.signing_node import SigningNode
 from replicated_exchange.posttrade.follower import ConsumerRunner
 
@@ -95,3 +98,46 @@ async def test_the_reader_of_another_partition_is_not_compared_with_these_nodes(
     parts = (await posttrade_status.post_trade_status(None, 500))["parts"]
     await add_lags(None, {"node_id": 1, "event_seq": 500}, parts)
     assert [(each["behind"], each["behind_s"]) for each in parts.values()] == [(500, 90), (7, None)]
+
+
+@pytest.mark.embedded
+async def test_a_silent_signer_is_a_warning_and_a_starting_consumer_is_none(tmp_path, monkeypatch):
+    def held(method):
+        async def call(*arguments):
+            await may_work.wait()
+            return await method(*arguments)
+
+        return call
+
+    may_work = asyncio.Event()
+    for owner, name in (ConsumerRunner, "run"), (Archiver, "run"), (SignerLink, "call"):
+        monkeypatch.setattr(owner, name, held(getattr(owner, name)))
+    changes = {"archive.folder": '"archive"', "audit.checkpoint_s": "5"}
+    async with embedded_exchange(tmp_path, CALM | WITH_POST_TRADE | changes) as exchange:
+        await asyncio.sleep(70)
+        shown = await exchange.output("status")
+        assert all(f"{name} is starting" in shown for name in ("store", "clearing", "archive"))
+        assert "WARNING: store is" not in shown
+        assert shown.count("its signer has not answered for 60 s") == 3
+        may_work.set()
+        await asyncio.sleep(70)
+        shown = await exchange.output("status")
+        assert "is starting" not in shown
+        assert "WARNING" not in shown
+
+
+@pytest.mark.parametrize(
+    ("leader", "counts"),
+    [({"event_seq": 1_009, "event_gaps": [(50, 1_000)]}, [20, 2, 1]), (None, [1, 1, 1])],
+)
+def test_the_operations_page_counts_against_the_leader(leader, counts):
+    stuck = {"event_seq": 40, "behind": 1, "problem": ""}
+    parts = {
+        "store": stuck,
+        "archive": stuck | {"drafted_event_seq": 1_007},
+        "notifications-partition-1": stuck,
+        "history": stuck | {"is_starting": True},
+        "holds": {"problem": ""},
+    }
+    rows = _post_trade_parts({"parts": parts}, leader)
+    assert [each["behind"] for each in rows] == [*counts, None, None]
