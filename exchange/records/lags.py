@@ -24,21 +24,28 @@ _TIMEOUT_S: Final = 1.0
 _RUNBOOK: Final = "see 'A reader is stopped or behind' in docs/operate/runbooks.md"
 
 
+async def _ask(config: Config, node_id: int, *request: int | str) -> Any:
+    """None if the node cannot answer."""
+    nodes = Nodes(config)
+    try:
+        asked = nodes.addresses[node_id], "node", request
+        return await admin.query(*asked, timeout_s=_TIMEOUT_S, node_id=node_id, tls=nodes.tls)
+    except (admin.Unreachable, ConfigError, KeyError, ValueError):
+        return None
+
+
 async def _lag(config: Config, node: dict[str, Any], position: int) -> dict[str, Any]:
     behind = events_after(position, node)
     if not behind:
         return {"behind": 0, "behind_s": 0.0}
-    nodes, node_id = Nodes(config), node["node_id"]
-    try:
-        asked = nodes.addresses[node_id], "node", ("age", position)
-        age_ns = await admin.query(*asked, timeout_s=_TIMEOUT_S, node_id=node_id, tls=nodes.tls)
-    except (admin.Unreachable, ConfigError, KeyError, ValueError):
-        return {"behind": behind, "behind_s": None}
-    return {"behind": behind, "behind_s": round(age_ns / 1e9, 1)}
+    age_ns = await _ask(config, node["node_id"], "age", position)
+    return {"behind": behind, "behind_s": None if age_ns is None else round(age_ns / 1e9, 1)}
 
 
 async def add_lags(config: Config, node: dict[str, Any], parts: dict[str, Any]) -> None:
-    """Measure the parts of the post-trade process against the status of a node."""
+    """Measure the parts of the post-trade process against a node. It is asked again, because
+    under load the parts have passed the last event of an earlier status."""
+    node = node | (await _ask(config, node["node_id"], "status") or {})
 
     async def add(name: str, part: dict[str, Any]) -> None:
         part["behind_s"] = None

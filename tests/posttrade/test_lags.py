@@ -94,7 +94,7 @@ async def test_the_reader_of_another_partition_is_not_compared_with_these_nodes(
     answer = AsyncMock(return_value=(MagicMock(), {"parts": parts}))
     monkeypatch.setattr(posttrade_status, "first_answer", answer)
     monkeypatch.setattr("replicated_exchange.exchange.records.lags.Nodes", MagicMock())
-    monkeypatch.setattr(admin, "query", AsyncMock(return_value=90 * 10**9))
+    monkeypatch.setattr(admin, "query", AsyncMock(side_effect=[{"event_seq": 500}, 90 * 10**9]))
     parts = (await posttrade_status.post_trade_status(None, 500))["parts"]
     await add_lags(None, {"node_id": 1, "event_seq": 500}, parts)
     assert [(each["behind"], each["behind_s"]) for each in parts.values()] == [(500, 90), (7, None)]
@@ -141,3 +141,12 @@ def test_the_operations_page_counts_against_the_leader(leader, counts):
     }
     rows = _post_trade_parts({"parts": parts}, leader)
     assert [each["behind"] for each in rows] == [*counts, None, None]
+
+
+@pytest.mark.parametrize(("now", "lag"), [({"event_seq": 900}, (300, 1)), (ValueError(), (0, 0))])
+async def test_a_consumer_is_compared_with_the_present_end_of_the_log(monkeypatch, now, lag):
+    monkeypatch.setattr("replicated_exchange.exchange.records.lags.Nodes", MagicMock())
+    monkeypatch.setattr(admin, "query", AsyncMock(side_effect=[now, 10**9]))
+    store = {"event_seq": 600, "behind": 0}
+    await add_lags(None, {"node_id": 1, "event_seq": 500}, {"store": store})
+    assert (store["behind"], store["behind_s"]) == lag
