@@ -9,6 +9,7 @@ import pytest
 from support.tcp_links import Link
 
 from replicated_exchange.cluster.settings import Address
+from replicated_exchange.embedded.ports import free_port
 from replicated_exchange.harness.deadlines import scaled
 from replicated_exchange.harness.local import wait_for
 
@@ -20,8 +21,8 @@ def through_a_link(story: Callable[[Link, Ends, Ends], Awaitable[None]]) -> None
 
     async def run() -> None:
         accepted: asyncio.Queue[Ends] = asyncio.Queue()
-        server = await asyncio.start_server(lambda *ends: accepted.put_nowait(ends), "127.0.0.1", 0)
-        target = Address("127.0.0.1", server.sockets[0].getsockname()[1])
+        target = Address("127.0.0.1", free_port())
+        server = await asyncio.start_server(lambda *ends: accepted.put_nowait(ends), *target)
         link = Link(Address("127.0.1.1", target.port), target)
         await link.start()
         near = await asyncio.open_connection(*link.listen)
