@@ -218,6 +218,7 @@ def _main() -> None:
     for number in (signal.SIGINT, signal.SIGTERM):
         signal.signal(number, signal.SIG_IGN)  # this process ends with the node
     serve(socket.socket(fileno=os.dup(sys.stdin.fileno())))
+    os._exit(0)  # Python's clean-up would take a processor from the election of the next leader
 
 
 def serve(node: socket.socket) -> None:
