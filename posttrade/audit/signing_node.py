@@ -60,7 +60,17 @@ class SigningNode(Node):
         self._task: asyncio.Task[None] | None = None
 
     async def start(self) -> None:
-        await super().start()
+        if system.owns_process():
+            # It loads its modules while the node replays. Later, that would delay orders.
+            try:
+                await self._signer.start()
+            except OSError:  # the first request tries again, and reports the error
+                self._signer.close()
+        try:
+            await super().start()
+        except BaseException:
+            self._signer.close()
+            raise
         self._was_over = self.state.system_hours_ended
         self._task = asyncio.create_task(self._work(), name="checkpoints")
         self._task.add_done_callback(report_failure)
@@ -155,12 +165,6 @@ class SigningNode(Node):
             self.core.submit_own(StartAuditTree(CommandKind.START_AUDIT_TREE, number, first, key))
 
     async def _work(self) -> None:
-        if system.owns_process():
-            # Later, the signers of all nodes would load their modules at once, during trading.
-            try:
-                await self._signer.start()
-            except OSError:  # the first request tries again, and reports the error
-                self._signer.close()
         wait_s = _LOOK_EVERY_S
         while True:
             self._has_requests.clear()
