@@ -181,6 +181,12 @@ simulate-takeovers: $(VENV)/.runtime  ## all services under simulated faults, wi
 simulate-partitions: $(VENV)/.runtime  ## two or three partitions that are cut off, lost and restored: 100 seeds (SEED=1)
 	$(BIN)/exchange dev simulate --whole --partitions --seed $(SEED) --seeds 100 $(ARGS)
 
+simulate-comparison: $(VENV)/.runtime  ## the same honest market on one, two and three partitions: 100 seeds (SEED=1)
+	$(BIN)/exchange dev simulate --honest --partitions --seed $(SEED) --seeds 100 $(ARGS)
+
+simulate-outages: $(VENV)/.runtime  ## an honest market with dead relays, lost partitions and restores: 100 seeds (SEED=1)
+	$(BIN)/exchange dev simulate --honest --partitions --outages --seed $(SEED) --seeds 100 $(ARGS)
+
 simulate-slips: $(VENV)/.runtime  ## operators who empty disks, or promote and restore wrongly: 100 seeds (SEED=1)
 	$(BIN)/exchange dev simulate --whole --slips --seed $(SEED) --seeds 100 $(ARGS)
 

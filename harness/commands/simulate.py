@@ -38,12 +38,17 @@ def register(cli: click.Group) -> None:
     @click.option("--slips", is_flag=True, help="With --whole: operators make mistakes.")
     @click.option("--spares", is_flag=True, help="With --whole: spares take over.")
     @click.option("--sites", is_flag=True, help="With --whole: a second site promotes itself.")
-    @click.option("--partitions", is_flag=True, help="With --whole: two or three partitions.")
+    @click.option(
+        "--partitions", is_flag=True, help="With --whole or --honest: two or three partitions."
+    )
+    @click.option(
+        "--outages", is_flag=True, help="With --honest --partitions: outages and restores."
+    )
     @click.option("--honest", is_flag=True, help="Simulate months of an honest market.")
     @click.option(
         "--rounds",
         type=click.IntRange(1),
-        help="Rounds of a seed with --whole, months with --honest.  [default: 2]",
+        help="Length of a seed with --whole or --honest; months with --honest alone.  [default: 2]",
     )
     @json_option
     def simulate(
@@ -57,6 +62,7 @@ def register(cli: click.Group) -> None:
         spares: bool,
         sites: bool,
         partitions: bool,
+        outages: bool,
         honest: bool,
         rounds: int | None,
         as_json: bool,
@@ -82,14 +88,28 @@ def register(cli: click.Group) -> None:
         With --honest, nothing fails and nobody cheats. Members trade through gaps, crashes and
         rallies with the settings of `exchange init`, and must get what a broker would give them.
 
+        With --honest --partitions, the same days are played on one, two and three partitions, which
+        must give the same results. With --outages as well, relays and partitions are lost and
+        restored, and no member may be harmed or paid twice. --mutations takes out rules for both.
+
         A seed repeats exactly. Exit 1 when a seed finds a violation (or, with --mutations, when a
         missing rule goes unnoticed).
         """
+        if outages and not (honest and partitions):
+            raise click.UsageError("--outages needs --honest and --partitions")
         if honest:
-            if any((mutations, seconds, whole, slips, spares, sites, partitions)):
-                raise click.UsageError("--honest takes only --seed, --seeds, --rounds and --jobs")
-            chosen = range(seed, seed + seeds)
-            return _simulate_whole(chosen, rounds, jobs, False, "--honest", as_json)
+            if any((seconds, whole, slips, spares, sites)):
+                raise click.UsageError(
+                    "--honest cannot be combined with --whole, its options, or --seconds"
+                )
+            if mutations and (rounds or not partitions):
+                raise click.UsageError(
+                    "--honest --mutations needs --partitions, and takes no --rounds"
+                )
+            options = "--honest" + " --partitions" * partitions + " --outages" * outages
+            return _simulate_whole(
+                range(seed, seed + seeds), rounds, jobs, mutations, options, as_json
+            )
         if rounds and (mutations or not whole):
             raise click.UsageError(
                 "--rounds needs --whole, and cannot be combined with --mutations"

@@ -10,6 +10,7 @@ from typing import Any, Final, NamedTuple
 
 from replicated_exchange.harness.campaigns import Finding, Outcome, Say, in_processes
 from replicated_exchange.harness.honest import run as honest
+from replicated_exchange.harness.honest.partitions.run import compare, with_outages
 from replicated_exchange.harness.whole.partitions import run as with_partitions
 from replicated_exchange.harness.whole.run import ROUNDS, run_seed
 from replicated_exchange.harness.whole.slips import run as with_slips
@@ -30,6 +31,8 @@ SIMULATIONS: Final = {
     "--whole --slips": Simulation(with_slips.run_seed, ".slips.mutations"),
     "--whole --partitions": Simulation(with_partitions.run_seed, ".partitions.mutations"),
     "--honest": Simulation(honest.run_seed),
+    "--honest --partitions": Simulation(compare, "..honest.partitions.mutations"),
+    "--honest --partitions --outages": Simulation(with_outages, "..honest.partitions.mutations"),
 }
 """By their options of `exchange dev simulate`."""
 

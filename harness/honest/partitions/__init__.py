@@ -1,0 +1,1 @@
+"""The honest market with partitions: compared with one partition, and under outages."""
