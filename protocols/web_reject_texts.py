@@ -74,6 +74,9 @@ _TEXTS: Final[dict[int, str]] = {
     "the request again with another client order ID",
     RejectReason.QUARANTINED: "this request is quarantined, because it has met a fault of the "
     "exchange: contact the operator",
+    RejectReason.PARTITION_AWAY: "the exchange must hear from its partition {found} first, which "
+    "is delayed by an outage. You can cancel orders; send this request again later with another "
+    "client order ID",
     RejectReason.DISK_NEARLY_FULL: "the exchange accepts no new orders while a disk is nearly "
     "full. You can cancel orders or lower their quantity; send this request again later with "
     "another client order ID",

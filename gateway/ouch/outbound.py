@@ -175,6 +175,7 @@ REJECT_REASONS: Final[dict[RejectReason, int]] = {
     RejectReason.TOO_MANY_OF_A_KIND: ouch50_codes.RejectReason.OTHER,
     RejectReason.EXCHANGE_WAS_AWAY: ouch50_codes.RejectReason.OTHER,
     RejectReason.QUARANTINED: ouch50_codes.RejectReason.PROCESSING_ERROR,
+    RejectReason.PARTITION_AWAY: ouch50_codes.RejectReason.PROCESSING_ERROR,
     RejectReason.DISK_NEARLY_FULL: ouch50_codes.RejectReason.PROCESSING_ERROR,
     RejectReason.BUYING_POWER: ouch50_codes.RejectReason.RISK_AGGREGATE_EXPOSURE,
     RejectReason.POSITION_LIMIT: ouch50_codes.RejectReason.RISK_AGGREGATE_EXPOSURE,

@@ -281,6 +281,10 @@ class RejectReason(IntEnum):
     DISK_NEARLY_FULL = 95
     """The disk of a node is nearly full, so the exchange accepts only cancels and reductions.
     Remedy: Send the order later with a new client order ID. The operator must free disk space."""
+    PARTITION_AWAY = 97  # found: the partition that has not been heard
+    """The partition of the instrument needs the halts or the cash of another one, and cannot reach
+    it. Cancels and reductions are accepted.
+    Remedy: Send the order later with a new client order ID. `exchange status` shows the outage."""
     INVALID_LINK = 100  # found: a sentence with the rule that the linked orders break
     """The orders of a bracket, OCO or OTO do not fit together.
     Remedy: Follow the rule that the text names."""

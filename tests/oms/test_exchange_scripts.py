@@ -33,6 +33,7 @@ def test_scripts_show_every_reason_to_refuse():
     wrong = {"INVALID_SIDE", "INVALID_ORDER_TYPE", "INVALID_TIME_IN_FORCE"}
     unspeakable = wrong | {"TOO_MANY_OF_A_KIND", "TOO_MANY_MASS_CANCELS"}
     unspeakable.add("ACCOUNT_NOT_ACTIVE")  # test_kyc_states.py
+    unspeakable.add("PARTITION_AWAY")  # tests/partitions
     unspeakable.add("QUARANTINED")  # test_remedies.py
     missing = {
         reason.name for reason in RejectReason if f"{reason.name}: found" not in shown

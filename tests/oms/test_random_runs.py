@@ -417,6 +417,7 @@ def test_runs_meet_every_event_and_every_reason():
     never |= {"INDEX_SET"}  # test_indices.py has it
     never |= {"IDENTIFIERS_SET"}  # test_identifiers.py has it
     never |= {"SHORT_DISKS_SET", "rejected DISK_NEARLY_FULL"}  # short_disks.txt has them
+    never |= {"rejected PARTITION_AWAY"}  # tests/partitions has it
     never |= {"rejected QUARANTINED"}  # test_remedies.py has it
     never |= {"EXCHANGE_RESTORED", "SESSION_RESTORED"}  # test_renumbering.py has them
     never |= {"TASK_PROGRESSED"}  # test_operator_tasks.py has it

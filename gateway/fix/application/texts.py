@@ -334,6 +334,10 @@ _REJECTIONS: Final[dict[RejectCodes, dict[int, str | Callable[[Facts], str]]]] =
             "This request is quarantined, because it has met a fault of the exchange. Another "
             "ClOrdID(11) does not help; contact the operator"
         ),
+        RejectReason.PARTITION_AWAY: (
+            "The exchange must hear from its partition {found} first, which is delayed by an "
+            "outage; a cancel is accepted. Send the request again later with another ClOrdID(11)"
+        ),
         RejectReason.DISK_NEARLY_FULL: (
             "The exchange accepts no new orders while a disk is nearly full; a cancel or a lower "
             "OrderQty(38) is accepted. Send the request again later with another ClOrdID(11)"
