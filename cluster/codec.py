@@ -52,7 +52,7 @@ OPERATE: Final = -3
 operator's name and reason. With TLS the leader appends the name in the sender's certificate."""
 
 RENUMBER: Final = -4
-"""Kind of the cluster command (RENUMBER, loss), the first one after a restore or a rescue: all
+"""Kind of the cluster command (RENUMBER, ..., loss), the first one after a loss of history: all
 numbers jump ahead (cluster/new_history.py). Only a leader makes it."""
 
 MEMBERS: Final = -5

@@ -43,11 +43,12 @@ def distance(position: int, last: int) -> int:
     return last - (position or base_of(last))
 
 
-def clock_ms(now_ns: int, last_number: int, base: int = 0) -> int:
+def clock_ms(now_ns: int, last_number: int, base: int = 0, *, is_shard: bool = False) -> int:
     """Return the milliseconds since the origin. With a clock that is too early, return the first
-    value whose numbers, counted from a shard's `base`, are beyond `last_number`."""
+    value whose numbers, counted from a shard's `base`, are beyond `last_number`. `is_shard`
+    keeps those of shard 0 within its range, too."""
     since_ms = (now_ns - ORIGIN_NS) // 1_000_000
-    if base:
+    if base or is_shard:
         since_ms = min(since_ms, _LATEST_MS_OF_SHARD)
     return max(since_ms, (last_number - base) // PER_MS + 2)
 

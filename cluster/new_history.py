@@ -15,11 +15,11 @@ The first batch of the new history has the new term, which removes the evidence.
 from __future__ import annotations
 
 from collections.abc import Callable
-from enum import IntEnum
 from typing import Final
 
-from replicated_exchange.cluster.codec import batch_payload
+from replicated_exchange.cluster.codec import RENUMBER, batch_payload
 from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.service import Command, Loss
 from replicated_exchange.cluster.storage.journal import Journal
 
 SECOND: Final = 1 << 20
@@ -30,14 +30,19 @@ term by one, so the lost nodes cannot have reached it."""
 _HALF: Final = SECOND // 2
 _ELECTIONS: Final = 1 << 16
 """The end of each half is left for elections."""
+_HOLDS: Final = "a newer program has recorded this loss of history: update this node"
+"""It stands where a program without Service.hold expects the loss. Such a program then stops with
+these words, instead of trading on while the other nodes wait."""
 
 
-class Loss(IntEnum):
-    """How a history has ended. The numbers are part of the log."""
+def renumbering(loss: Loss, *, holds: bool = True) -> Command:
+    """The command that records a loss. With `holds` the service waits for an operator."""
+    return (RENUMBER, _HOLDS, int(loss)) if holds else (RENUMBER, int(loss))
 
-    RESTORE = 1
-    RESCUE = 2
-    PROMOTION = 3
+
+def loss_in(command: Command) -> tuple[Loss, bool]:
+    """The arguments of `renumbering`."""
+    return Loss(command[-1]), len(command) > 2
 
 
 def term_of_restored_entry(least: int) -> int:

@@ -39,11 +39,12 @@ from replicated_exchange.cluster.gaps import PER_MS, SHARD_NUMBERS, Gap, Gaps, c
 from replicated_exchange.cluster.identity import Identity
 from replicated_exchange.cluster.interface import AppliedBatch
 from replicated_exchange.cluster.membership import Membership, membership_of, summary_of
-from replicated_exchange.cluster.new_history import Loss
+from replicated_exchange.cluster.new_history import loss_in
 from replicated_exchange.cluster.node_plans import added_member, planned
 from replicated_exchange.cluster.service import (
     Command,
     Event,
+    Loss,
     NewerSnapshot,
     Operation,
     Part,
@@ -363,7 +364,7 @@ class Replica:
     ) -> list[Event]:
         """Apply a cluster command. Only OPERATE and RENUMBER produce events."""
         if command[0] == RENUMBER:
-            return self._renumber(Loss(command[1]), now_ns, next_event_seq)
+            return self._renumber(command, now_ns, next_event_seq)
         if command[0] == OPERATE:
             return self._operate(command, now_ns, next_event_seq)
         if command[0] == MARK_STATE:
@@ -407,14 +408,16 @@ class Replica:
             self.next_event_seq = base + 1
             self.service.count_from(base)
 
-    def _renumber(self, loss: Loss, now_ns: int, next_event_seq: int) -> list[Event]:
+    def _renumber(self, command: Command, now_ns: int, next_event_seq: int) -> list[Event]:
         """Let the events of this entry, and all numbers of the service, start beyond a gap."""
         assert next_event_seq == self.next_event_seq, "RENUMBER is the first command of its entry"
         kept, base = next_event_seq - 1, self.gaps.base
-        now_ms = clock_ms(now_ns, kept, base)
+        loss, holds = loss_in(command)
+        now_ms = clock_ms(now_ns, kept, base, is_shard=holds and self.service.has_other_shards())
         self.next_event_seq = base + now_ms * PER_MS + 1
         self.gaps.add(gap := Gap(kept, self.next_event_seq))
-        return self.service.renumber(now_ms, gap, is_rescue=loss is not Loss.RESTORE)
+        events = self.service.renumber(now_ms, gap, is_rescue=loss is not Loss.RESTORE)
+        return events + self.service.hold(gap, loss, now_ns) if holds else events
 
     def _operate(self, command: Command, now_ns: int, next_event_seq: int) -> list[Event]:
         """Record the operator and reason of a command, and execute it."""

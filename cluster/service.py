@@ -14,6 +14,7 @@ from __future__ import annotations
 
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from enum import IntEnum
 from typing import Any, ClassVar, NamedTuple, Self, TypeAlias
 
 from replicated_exchange.native.events import PackedEvents
@@ -66,6 +67,15 @@ class Secrets(NamedTuple):
     command: Callable[[Command], Command] = tuple
     event: Callable[[Event], Event] = tuple
     snapshot: Callable[[Iterator[Part]], Iterator[Part]] = iter
+
+
+class Loss(IntEnum):
+    """How a history has ended. The numbers are part of the log."""
+
+    RESTORE = 1
+    RESCUE = 2
+    PROMOTION = 3
+    RELEASE = 4  # an operator has let an empty log replace a lost one
 
 
 class NewCommand(NamedTuple):
@@ -147,6 +157,8 @@ class Service(ABC):
     shared_rules_version: ClassVar[int | None] = None
     """Under this and all later versions, this program can run in one cluster with any other that
     knows the version (cluster/upgrades.py). None: only under `rules_version`."""
+    holding_rules_version: ClassVar[int] = 0
+    """Programs that know this version know `hold`, and apply it under all rules."""
     empty_rules_version: ClassVar[int | None] = None
     """The version of the state before the first entry. It is the same in all releases, because they
     compare the hashes and snapshots of that state, too. None: `rules_version`."""
@@ -266,6 +278,15 @@ class Service(ABC):
         """Continue after a restore or a rescue that leaves this gap in the numbers of events.
         Advance each number that clients see in proportion to `clock_ms` (cluster/gaps.py)."""
         return []
+
+    def hold(self, gap: tuple[int, int], loss: Loss, now_ns: int) -> list[Event]:
+        """Follows `renumber` if acknowledged commands may be lost. Start nothing irreversible until
+        an operator confirms the gap (cluster/confirmed_losses.py)."""
+        return []
+
+    def has_other_shards(self) -> bool:
+        """Whether the numbers beyond those of this shard are in use."""
+        return False
 
     def record_now(self, record: tuple[Any, ...], time_ns: int) -> tuple[Any, ...]:
         """Return the `record` of an Operated as later log entries have left the action."""

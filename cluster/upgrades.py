@@ -19,8 +19,9 @@ from replicated_exchange.cluster.codec import (
 )
 from replicated_exchange.cluster.identity import Introductions
 from replicated_exchange.cluster.membership import Membership, change_command
+from replicated_exchange.cluster.new_history import renumbering
 from replicated_exchange.cluster.replica import Replica
-from replicated_exchange.cluster.service import Command, NewCommand
+from replicated_exchange.cluster.service import Command, Loss, NewCommand
 
 
 class TooNew(Exception):
@@ -94,6 +95,12 @@ class Upgrades:
                 "observer must run a program that knows them"
             )
         return change_command(members.changed(rules=rules), *recorded)
+
+    def recording(self, loss: Loss, *, holds: bool = True) -> Command:
+        """The command that records a loss, in a form that every node met so far can apply."""
+        since, met = self._replica.service.holding_rules_version, self._introductions.met
+        is_known = self.active >= since or all(each.rules >= since for each in met.values())
+        return renumbering(loss, holds=holds and is_known)
 
     def admitted(self, commands: bytes, term: int) -> bytes:
         """On the leader: return a client's packed commands as every program of the active rules can

@@ -617,6 +617,16 @@ class Competition(TypedDict):
     highest_mark: int
 
 
+class LostHistory(TypedDict):
+    unconfirmed: Sequence[tuple[int, int]]
+    cause: str
+    halted: int
+    elsewhere: Sequence[int]
+    uncompared: Sequence[int]
+    call_s: int
+    text: str
+
+
 # --- partitions -----------------------------------------------------------------------------------
 
 

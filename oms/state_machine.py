@@ -9,7 +9,7 @@ creates (unknown kind, wrong number of fields) is a bug and raises.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from typing import Final
 
 from replicated_exchange import native
@@ -116,6 +116,20 @@ class ExchangeStateMachine:
             return self._carry_out(commands, first_event_seq)
         finally:
             customers.wakes = False
+
+    def perform(self, change: Callable[[ExchangeState], list[Event]], now_ns: int) -> list[Event]:
+        """Make a change that a command of the cluster causes. It must not trade."""
+        state = self.state
+        self._set_time(now_ns)
+        state.work.start_command()
+        state.customers.wakes = True
+        try:
+            events = change(state)
+            if state.ledger is not None:
+                events += watch_limits(state)
+        finally:
+            state.customers.wakes = False
+        return events + self._dispatcher.announce()
 
     def apply_packed(
         self, commands: bytes, now_ns: int, first_event_seq: int, events: PackedEvents

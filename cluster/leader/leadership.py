@@ -18,7 +18,6 @@ from replicated_exchange.cluster.clock import LeaderClock, about_long_stop
 from replicated_exchange.cluster.codec import (
     GRANT,
     IDENTIFY,
-    RENUMBER,
     START_SHARD,
     STOP,
     ClientFrame,
@@ -331,7 +330,7 @@ class Leadership:
         if (loss := unrecorded_loss(self.raft.journal, self.raft.term)) is not None:
             logger.warning("first leader after a %s: all numbers jump ahead", loss.name.lower())
             self._renumbers_at = self.replica.next_event_seq
-            self.submit_own((RENUMBER, int(loss)))
+            self.submit_own(self._upgrades.recording(loss))
         if not self.replica.identity.cluster_id:
             cluster_id = self.settings.cluster_id or new_cluster_id(self._rng)
             self.submit_own((IDENTIFY, cluster_id, self.settings.identity.members))

@@ -22,7 +22,6 @@ import msgspec
 from replicated_exchange.cluster.access import Denied, Names, Role, grant_of, names_in
 from replicated_exchange.cluster.clock import MESSAGES as CLOCK_MESSAGES
 from replicated_exchange.cluster.codec import (
-    RENUMBER,
     TOOL_PREFIX,
     ClientFrame,
     encode_batch,
@@ -33,9 +32,10 @@ from replicated_exchange.cluster.errors import Superseded
 from replicated_exchange.cluster.interface import NodeRole
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.membership import Member, Membership, Promotion, change_command
-from replicated_exchange.cluster.new_history import Loss, unrecorded_loss
+from replicated_exchange.cluster.new_history import is_restored, unrecorded_loss
 from replicated_exchange.cluster.runtime import Message, Runtime, Timer
 from replicated_exchange.cluster.server.tls import client_context, is_client, is_node
+from replicated_exchange.cluster.service import Loss
 from replicated_exchange.cluster.settings import Address, WaitForDisk
 from replicated_exchange.cluster.sites import waiting_nodes
 from replicated_exchange.cluster.sites.automatic import AutomaticPromotion
@@ -696,8 +696,12 @@ class SiteMember:
             leaving=(),
             tokens=question.tokens,
         )
+        # A log that was just restored must not reopen by itself. An automatic promotion has every
+        # acknowledged command, even if its numbers jump.
+        loss = Loss.RESCUE if is_restored(record.kept_term) else Loss.PROMOTION
+        jump = core.upgrades.recording(loss, holds=not question.is_automatic)
         commands = (
-            *([] if question.continues_numbers else [(RENUMBER, int(Loss.PROMOTION))]),
+            *([] if question.continues_numbers else [jump]),
             *core.service.reopening_commands(question.call_s),
             change_command(new, question.operator, question.reason, certificate),
         )

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, Final, NamedTuple, Protocol
 
-from replicated_exchange.cluster.codec import RENUMBER, ClientFrame, encode_batch, pack_commands
+from replicated_exchange.cluster.codec import ClientFrame, encode_batch, pack_commands
 from replicated_exchange.cluster.core import NodeCore
 from replicated_exchange.cluster.identity import listed
 from replicated_exchange.cluster.machine import system
@@ -283,7 +283,7 @@ class SafetyKeeper:
         that site has had no lease since."""
         core, raft = self._core, self._core.raft
         loss = unrecorded_loss(raft.journal, core.term)
-        commands = [command] if loss is None else [(RENUMBER, int(loss)), command]
+        commands = [command] if loss is None else [core.upgrades.recording(loss), command]
         frames = [ClientFrame("", 0, 0, pack_commands([each])) for each in commands]
         self._proposed = core.term, raft.journal.last_index + 1
         raft.propose(encode_batch(core.clock.now_ns(), frames, core.upgrades.active))

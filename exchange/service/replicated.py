@@ -3,14 +3,18 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from functools import partial
 from heapq import merge
 from operator import itemgetter
 from typing import Any, Final
 
+from replicated_exchange.cluster.confirmed_losses import confirmation_in
 from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.new_history import renumbering
 from replicated_exchange.cluster.service import (
     Command,
     Event,
+    Loss,
     NewCommand,
     NewerSnapshot,
     Operated,
@@ -39,6 +43,7 @@ from replicated_exchange.oms.handlers.fair_access import next_release_ns
 from replicated_exchange.oms.handlers.market import clock_is_due
 from replicated_exchange.oms.operators import routing
 from replicated_exchange.oms.operators.competition import due_end
+from replicated_exchange.oms.operators.confirmations import CONFIRMING
 from replicated_exchange.oms.operators.outcomes import Outcome
 from replicated_exchange.oms.operators.records import Record, begin_record, end_record
 from replicated_exchange.oms.partitions.queries import (
@@ -49,6 +54,7 @@ from replicated_exchange.oms.partitions.queries import (
 from replicated_exchange.oms.partitions.summaries import breaker_warnings
 from replicated_exchange.oms.queries.bands import band_warnings
 from replicated_exchange.oms.queries.clearing import fail_warnings, payout_warnings
+from replicated_exchange.oms.queries.lost_history import loss_facts, loss_warnings
 from replicated_exchange.oms.queries.margin import call_metrics, call_warnings
 from replicated_exchange.oms.queries.signup import signup_metrics
 from replicated_exchange.oms.queries.table import OPERATOR_QUERIES, QUERIES
@@ -62,7 +68,7 @@ from replicated_exchange.oms.state.snapshots.snapshot import (
 from replicated_exchange.oms.state.work import JobKind
 from replicated_exchange.oms.state_machine import ExchangeStateMachine
 from replicated_exchange.oms.submissions import OPERATOR_COMMANDS, SUBMITTED_COMMANDS
-from replicated_exchange.oms.trading import gain_holds
+from replicated_exchange.oms.trading import gain_holds, lost_history
 from replicated_exchange.oms.trading.dates import due_run
 from replicated_exchange.oms.trading.marks import far_marks
 from replicated_exchange.oms.trading.records import opening_commands, opening_is_due
@@ -96,6 +102,7 @@ class ExchangeService(Service):
     rules_version = RULES_VERSION
     oldest_rules_version = OLDEST_RULES_VERSION
     shared_rules_version = SHARED_RULES_VERSION
+    holding_rules_version = 7
     empty_rules_version = 5  # the first under which releases share a cluster
     new_commands = {
         int(CommandKind.START_TRADE_DATE): NewCommand(6),
@@ -214,6 +221,7 @@ class ExchangeService(Service):
             "trade_date": dates.date,
             "call_warnings": call_warnings(self.state, system.time_ns()),
             "far_marks": {"total": len(far), "symbols": far[:_FAR_MARKS_NAMED]},
+            **({"lost_history": loss_facts(self.state)} if self.state.lost_history.waits else {}),
             **({"gains_wait_for": debtors} if debtors else {}),
             **({"partition": partition_facts(self.state)} if self.state.partitions.peers else {}),
         }
@@ -243,6 +251,8 @@ class ExchangeService(Service):
         state.nodes_serial = nodes_serial
         record = begin_record(state, command, now_ns)
         events += self.apply((command,), now_ns, first_event_seq + 1)
+        if state.lost_history.gaps and command == CONFIRMING and (named := confirmation_in(reason)):
+            events += self._machine.perform(partial(lost_history.confirm, gap=named[0]), now_ns)
         granted = [RoleGranted(*each)[2:] for each in events if each[0] == EventKind.ROLE_GRANTED]
         nodes = [each[2:] for each in events if each[0] == EventKind.NODES_CHANGE_STARTED]
         return Operated(events, granted, tuple(end_record(state, record, events)), nodes)
@@ -252,6 +262,14 @@ class ExchangeService(Service):
 
     def renumber(self, clock_ms: int, gap: tuple[int, int], *, is_rescue: bool) -> list[Event]:
         return renumber(self.state, clock_ms, gap, is_rescue=is_rescue)
+
+    def hold(self, gap: tuple[int, int], loss: Loss, now_ns: int) -> list[Event]:
+        halts = loss is not Loss.PROMOTION  # which has its own call: see `reopening_commands`
+        start = partial(lost_history.hold, gap=gap, cause=loss.name.lower(), halts=halts)
+        return self._machine.perform(start, now_ns)
+
+    def has_other_shards(self) -> bool:
+        return bool(self.state.partitions.peers)
 
     def record_now(self, record: tuple[Any, ...], time_ns: int) -> tuple[Any, ...]:
         kept = Record(*record)
@@ -282,6 +300,8 @@ class ExchangeService(Service):
 
     def urgent_command(self, now_ns: int) -> Command | None:
         state = self.state
+        if state.lost_history.is_released:
+            return renumbering(Loss.RELEASE)
         if _CHANGE_DATE in state.work.waiting:
             return ContinueWork(CommandKind.CONTINUE_WORK)
         if 0 < state.dates.ends_ns <= now_ns or state.dates.wanted_zone:
@@ -345,6 +365,7 @@ class ExchangeService(Service):
         state = self.state
         of_partitions = *partition_warnings(state), *breaker_warnings(state, now_ns)
         return [
+            *loss_warnings(state),
             *payout_warnings(state, now_ns),
             *fail_warnings(state),
             *band_warnings(state, now_ns),

@@ -109,6 +109,8 @@ def _of_nodes(overview: Mapping[str, Any]) -> Iterator[Reason]:
         text = f"No order, cancel or action is accepted. {text}"
         yield Reason(Level.DOWN, _NO_LEADER, text)
         return
+    for text in [node["lostHistory"] for node in nodes if "lostHistory" in node][:1]:
+        yield Reason(Level.DEGRADED, "History was lost", f"{text[0].upper()}{text[1:]}.")
     ready = sum(node["isReady"] for node in nodes)
     spare = f"{ready} of {len(nodes)} nodes are ready, and {needed} are needed."
     if ready < needed:

@@ -465,6 +465,7 @@ def _node(node_id: int, status: Any, leader: Any) -> dict[str, Any]:
     if status is None:
         return {"node": node_id, "role": None, "isReady": False, "warnings": [], **disk}
     offsets = {} if leader is None else leader["clock_offset_ms"]
+    of_loss = status.get("lost_history", {}).get("text")
     is_leader = leader is not None and node_id == leader["node_id"]
     return {
         "node": node_id,
@@ -477,8 +478,9 @@ def _node(node_id: int, status: Any, leader: Any) -> dict[str, Any]:
         "diskFreeBytes": status["disk_free_bytes"],
         "clockOffsetMs": 0 if is_leader else offsets.get(str(node_id)),
         "uptimeS": int(status["uptime_s"]),
+        **({"lostHistory": of_loss} if of_loss else {}),
         "warnings": [
-            *status["warnings"],
+            *(each for each in status["warnings"] if each != of_loss),
             *filter(
                 None,
                 map(

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
+from itertools import count
 from typing import TYPE_CHECKING, Any, Final
 
 from replicated_exchange.cluster.client import ClusterClient, ConnectionState, EventBatch
@@ -24,6 +25,7 @@ from replicated_exchange.gateway.router.router import Router, Venue
 from replicated_exchange.gateway.router.settings import RouterSettings
 from replicated_exchange.oms.events.routing import OF_THE_ROUTER
 from replicated_exchange.oms.queries import catalog
+from replicated_exchange.oms.state.lost_history import CONFIRM
 from replicated_exchange.oms.version import RULES
 
 if TYPE_CHECKING:
@@ -33,6 +35,7 @@ _TICK_S: Final = 0.1
 _CONNECT_S: Final = 5.0
 _FIRST_PAUSE_S: Final = 0.25
 _LONGEST_PAUSE_S: Final = 5.0
+_CONFIRMATION_POLL_S: Final = 1.0
 _PENDING_MAX: Final = 50_000
 """With so many unanswered commands the router leaves a venue, which keeps its reports."""
 _UNSENT_BYTES_MAX: Final = 8 << 20
@@ -206,11 +209,23 @@ class RouterServer:
             self.flush()
             await asyncio.tasks.sleep(_TICK_S)
 
+    async def _await_confirmation(self, initiator: Initiator) -> None:
+        """After a loss of history, the open children may have ended long ago, and the original
+        exchange may still use the session."""
+        for attempt in count():
+            status = await self._ask("status")
+            if status is not None and not status.get("lost_history", {}).get("unconfirmed"):
+                return
+            if not attempt and status is not None:
+                logger.warning("the logon at %s waits for %s", initiator.name, CONFIRM)
+            await asyncio.tasks.sleep(_CONFIRMATION_POLL_S)
+
     async def _dial(self, venue: Venue, initiator: Initiator, address: Address) -> None:
         """Keep one session connected. A failure is logged when it differs from the last one."""
         loop, tls = asyncio.get_running_loop(), self.settings.tls.get(venue.settings.name)
         pause_s, last_problem = _FIRST_PAUSE_S, ""
         while not self._stopped.done():
+            await self._await_confirmation(initiator)
             connection, began_s = _Connection(self, venue, initiator), loop.time()
             try:
                 async with asyncio.timeout(_CONNECT_S):

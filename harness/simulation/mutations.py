@@ -948,7 +948,7 @@ SITES = (
         "the promoted site uses the numbers of lost events again",
         SiteMember,
         "_promote",
-        edited("[(RENUMBER, int(Loss.PROMOTION))]", "[]"),
+        edited("[jump]", "[]"),
     ),
     _of_sites(
         "sites: the auction",

@@ -436,6 +436,7 @@ class TradingState(IntEnum):
 DELISTING_REASON: Final = "D"
 """In a SetTradingState, it ends an instrument that is halted for everybody. ITCH has no such code,
 so the feed shows a halt without a reason."""
+LOSS_REASON: Final = "O1"  # an operations halt: a site or the end of the history is lost
 HALT_REASON: Final = "T1"
 """The ITCH reason code of an operator's halt: news pending."""
 EMERGENCY_REASON: Final = "T6"

@@ -137,6 +137,8 @@ def _refusal_of_return(state: ExchangeState, account: AccountState, half: Revers
     to its sender, which is no payout."""
     if half.amount <= 0 and half.quantity <= 0:
         return ""
+    if state.lost_history.waits:
+        return state.lost_history.refusal()
     if half.other_half and (problem := refusal_by_block(state, account.name)):
         return problem
     if half.symbol:

@@ -111,6 +111,8 @@ def _check_new(state: ExchangeState, command: Command) -> None:
 
 def date_to_settle(state: ExchangeState, command: Command) -> int:
     ledger_of(state)
+    if state.operator or not state.partitions.number:  # a run of home is decided already
+        refuse_if(state.lost_history.refusal())
     date: int = command[1] or next_run_date(state)
     refuse_if(refusal_of_run(state, date))
     return date
@@ -285,6 +287,7 @@ def lend(state: ExchangeState, command: Command) -> list[Event]:
 def check_close_out(state: ExchangeState, command: Command, what: str) -> None:
     """Check the fields of a buy-in or a sell-out."""
     _, name, symbol, quantity, price, _ = command
+    refuse_if(state.lost_history.refusal())
     ledger = ledger_of(state)
     account = find("account", name, ledger.accounts)
     security = find("instrument", symbol, ledger.securities)

@@ -21,6 +21,7 @@ from replicated_exchange.oms.state.reference_data import (
 from replicated_exchange.oms.state.trading_day import TradingDay
 from replicated_exchange.oms.state.trading_state import AUCTIONS, NO_ENTRY, TRADING, Listing
 from replicated_exchange.oms.state.work import JobKind
+from replicated_exchange.oms.trading import lost_history
 from replicated_exchange.oms.trading.auctions import INDICATION_INTERVAL_NS
 from replicated_exchange.oms.trading.cancels import cancel_for_everybody, expire_in_parts
 from replicated_exchange.oms.trading.indices import follow_delisting
@@ -68,6 +69,8 @@ def clock_tick(state: ExchangeState, command: Command) -> list[Event]:
     (_,) = command
     has = state.work.has
     events: list[Event] = []
+    if state.lost_history.calls and lost_history.calls_are_over(state, state.last_time_ns):
+        state.lost_history.calls.clear()
     if state.routing.parents:
         events += end_waits(state)
     if _phase_is_due(state, state.last_time_ns) and not has(JobKind.FOLLOW_SCHEDULE):
@@ -167,6 +170,8 @@ def clock_is_due(state: ExchangeState, now_ns: int) -> bool:
         and any(due(state, now_ns) for due in (requests_are_due, summary_is_due, round_is_due))
     ):
         return True
+    if state.lost_history.calls and lost_history.calls_are_over(state, now_ns):
+        return True
     duties = watch_is_due, revaluation_is_due, unfreeze_is_due, liquidation_is_due, quotes_are_due
     if any(is_due(state, now_ns) for is_due in duties):
         return True
@@ -195,14 +200,18 @@ def load_reference_data(state: ExchangeState, command: Command) -> list[Event]:
     return first_day(state)
 
 
-def _follow_operator(state: ExchangeState, stages: Stages) -> list[Event]:
+def _follow_operator(
+    state: ExchangeState, stages: Stages, sets: tuple[str, int | None] | None = None
+) -> list[Event]:
     """Perform an operator's change, after the earlier ones that have not reached their
-    instruments."""
+    instruments. `sets` has the symbol and the wanted state, if it changes trading states."""
     if len(state.work.waiting.get((JobKind.FOLLOW_OPERATORS, ""), ())) >= WAITING_STAGES_MAX:
         raise RefusedError(
             "too many changes of the market wait for an earlier one: send the command again when "
             "`exchange audit list` shows fewer that are under way"
         )
+    if sets and state.operator:
+        lost_history.resume(state, *sets, state.last_time_ns)
     return submit(state, JobKind.FOLLOW_OPERATORS, stages)
 
 
@@ -224,9 +233,8 @@ def set_trading_state(state: ExchangeState, command: Command) -> list[Event]:
     _, symbol, trading_state, reason = command
     if not state.listings_of(symbol) or trading_state not in tuple(TradingState):
         return []
-    return _follow_operator(
-        state, (stage(StageKind.SET_STATE, symbol, int(trading_state), reason),)
-    )
+    change = stage(StageKind.SET_STATE, symbol, int(trading_state), reason)
+    return _follow_operator(state, (change,), (symbol, trading_state))
 
 
 @stage_of(StageKind.SET_STATE)
@@ -305,7 +313,7 @@ def resume_trading(state: ExchangeState, command: Command) -> list[Event]:
     _, symbol, reason = command
     if not state.listings_of(symbol):
         return []
-    return _follow_operator(state, (stage(StageKind.RESUME, symbol, reason),))
+    return _follow_operator(state, (stage(StageKind.RESUME, symbol, reason),), (symbol, None))
 
 
 @stage_of(StageKind.RESUME)

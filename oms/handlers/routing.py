@@ -33,6 +33,8 @@ def report_venue(state: ExchangeState, command: Command) -> list[Event]:
         return []
     was_usable = state.routing.is_usable(venue, state.last_time_ns)
     venue.alive_ns, venue.latency_us = state.last_time_ns if is_up else 0, max(latency_us, 0)
+    if state.lost_history.gaps:  # a router may have stayed logged on through a rescue
+        venue.alive_ns = 0
     if not is_up:
         rows = [(symbol, 0, 0, 0, 0) for symbol in venue.quotes]
     depth = {symbol: sides for symbol, *sides in levels}

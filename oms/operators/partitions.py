@@ -17,6 +17,7 @@ from replicated_exchange.oms.operators.settings import Field, Setting, never_saf
 from replicated_exchange.oms.price import format_exactly, money_text
 from replicated_exchange.oms.state.exchange_state import ExchangeState
 from replicated_exchange.oms.state.partitions import Topic
+from replicated_exchange.oms.trading import lost_history
 from replicated_exchange.oms.trading.partition_cash import ask_for_kept_cash
 
 KEEPS_MAX: Final = 1_000
@@ -65,9 +66,7 @@ def _check_release(state: ExchangeState, command: Command) -> None:
 
 
 def _release(state: ExchangeState, command: Command) -> list[Event]:
-    for number in list(state.partitions.comparing):
-        state.end_comparing(number)
-    return []
+    return lost_history.release(state)
 
 
 def _check_shares(state: ExchangeState, command: Command) -> None:

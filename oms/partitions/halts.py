@@ -21,6 +21,7 @@ from replicated_exchange.oms.operators.turns import follow
 from replicated_exchange.oms.partitions.topics import Messages, Number
 from replicated_exchange.oms.state.exchange_state import ExchangeState
 from replicated_exchange.oms.state.partitions import GIVEN, MARKET, Topic
+from replicated_exchange.oms.trading import lost_history
 from replicated_exchange.oms.trading.kill_switch import put_status
 
 _STATES: Final = {level: TradingState(state) for state, level in LEVELS.items()}
@@ -88,6 +89,7 @@ def _follow_market(state: ExchangeState, level: int, home_ns: int, given_ns: int
         if not was_halted:
             return []
         wanted = None
+    lost_history.resume(state, "", wanted, given_ns)
     halted_ns = state.partitions.halted_ns
     others = [e for e in listings if not (e.is_held and halted_ns.get(e.symbol, 0) > given_ns)]
     if len(others) == len(listings):

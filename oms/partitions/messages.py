@@ -21,6 +21,7 @@ from replicated_exchange.oms.partitions.topics import Messages
 from replicated_exchange.oms.state.exchange_state import ExchangeState
 from replicated_exchange.oms.state.partitions import MARKET, Partitions, Peer, Topic, halt_name
 from replicated_exchange.oms.trading.kill_switch import watch_limits
+from replicated_exchange.oms.trading.lost_history import note_compared, note_peers, take_loss
 from replicated_exchange.oms.trading.margin_calls import follow_calls_elsewhere
 from replicated_exchange.oms.trading.work import NotNow, room_of_a_command, spend
 
@@ -34,9 +35,12 @@ def _take_earlier_history(state: ExchangeState, source: int, name: str, _: None)
 
 
 _EARLIER: Final = Messages(Topic.EARLIER_HISTORY, None, lambda *_: None, _take_earlier_history)
+_LOSS: Final = Messages(
+    Topic.LOSS, bool, lambda state, *_: bool(state.lost_history.gaps), take_loss
+)
 TOPICS: Final[dict[int, Messages[Any]]] = {
     int(each.topic): each
-    for each in (CASH, HALTS, LISTINGS, ACTIONS, _EARLIER, *COMMON, *SUMMARIES, *INDICES)
+    for each in (CASH, HALTS, LISTINGS, ACTIONS, _EARLIER, _LOSS, *COMMON, *SUMMARIES, *INDICES)
 }
 MESSAGES_TOGETHER: Final = 100
 _PAGE_BYTES: Final = 1 << 18
@@ -64,6 +68,7 @@ def set_partitions(state: ExchangeState, command: Command) -> list[Event]:
         if is_new or now_ns // 10**9 - _ORIGIN_S - state.restores.restored_s < _JUST_RESTORED_S:
             state.start_comparing()
         _note_first_halts(state, is_new)
+    note_peers(state)
     greet(state, added)
     for name in partitions.halts:
         partitions.post(Topic.STOP, name, added)
@@ -131,6 +136,7 @@ def take_messages(state: ExchangeState, command: Command) -> list[Event]:
     events: list[Event] = []
     if since_ns > peer.since_ns:
         state.summaries.forget(source)
+        state.lost_history.elsewhere.pop(source, None)
         if peer.since_ns:
             partitions.post(Topic.EARLIER_HISTORY, to=[source])
         events += _follow_history(state, partitions, peer, since_ns)
@@ -144,7 +150,7 @@ def take_messages(state: ExchangeState, command: Command) -> list[Event]:
                 return events
             peer.taken = version
     if is_last and known_since_ns == partitions.since_ns:
-        state.end_comparing(source)
+        events += note_compared(state, source)
     return events
 
 

@@ -91,6 +91,7 @@ TRADING_DAY: Query[tuple[int, Sequence[tuple[str, str]]], *Names] = Query(
     "trading_day", Where.CHOSEN
 )
 RESTORED_S: Query[int] = Query("restored_s", Where.CHOSEN)
+LOST_HISTORY: Query[answers.LostHistory] = Query("lost_history", Where.CHOSEN)
 INDICES: Query[tuple[bool, answers.Rows]] = Query("indices", Where.HOME)
 INDEX: Query[Sequence[tuple[Fields, answers.Rows]], str] = Query("index", Where.HOME)
 ENTRY_STATUS: Query[answers.EntryStatus, str, str] = Query("entry_status", Where.CHOSEN)

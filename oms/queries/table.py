@@ -48,6 +48,7 @@ from replicated_exchange.oms.queries.dividends import dividends_page
 from replicated_exchange.oms.queries.fees import fee_accounts_page, fee_facts
 from replicated_exchange.oms.queries.firms import firm_facts
 from replicated_exchange.oms.queries.indices import composition_answer, levels_answer
+from replicated_exchange.oms.queries.lost_history import loss_facts
 from replicated_exchange.oms.queries.margin import calls_page, margin_rules
 from replicated_exchange.oms.queries.market_status import day_and_sessions, market_status
 from replicated_exchange.oms.queries.public_facts import (
@@ -115,6 +116,7 @@ QUERIES: Final[dict[str, Callable[..., Any]]] = dict(
         catalog.RANKING.answered_by(round_for_teams),
         catalog.TRADING_DAY.answered_by(day_and_sessions),
         catalog.RESTORED_S.answered_by(lambda state: state.restores.restored_s),
+        catalog.LOST_HISTORY.answered_by(loss_facts),
         catalog.CURRENCY.answered_by(currency_on),
         catalog.INSTRUMENT_NAMES.answered_by(instrument_names.names_page),
         catalog.CONFIGURATION.answered_by(configuration_of_rules_5),

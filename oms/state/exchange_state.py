@@ -34,7 +34,7 @@ from replicated_exchange.oms.accounts.limit_sums import (
     DaySums,
     Meter,
 )
-from replicated_exchange.oms.accounts.limits import Limits
+from replicated_exchange.oms.accounts.limits import Limits, Status
 from replicated_exchange.oms.accounts.margin import Rates
 from replicated_exchange.oms.accounts.statuses import Statuses
 from replicated_exchange.oms.events import CancelReason
@@ -67,6 +67,7 @@ from replicated_exchange.oms.state.indices import Indices
 from replicated_exchange.oms.state.kyc import Kyc
 from replicated_exchange.oms.state.kyc_findings import KycFindings
 from replicated_exchange.oms.state.linked_orders import OrderLists
+from replicated_exchange.oms.state.lost_history import LostHistory
 from replicated_exchange.oms.state.mark_rules import MarkRules
 from replicated_exchange.oms.state.name_spellings import Spellings
 from replicated_exchange.oms.state.names import NAMES_FREED, Names
@@ -172,6 +173,7 @@ class ExchangeState:
     """The symbols that are delisted, merged or expired. All are halted for everybody."""
     closes: Closes = field(default_factory=Closes)
     restores: Restores = field(default_factory=Restores)
+    lost_history: LostHistory = field(default_factory=LostHistory)
     tasks: Tasks = field(default_factory=Tasks)
     auctions: Auctions = field(default_factory=Auctions)
     clearing: Clearing = field(default_factory=Clearing)
@@ -399,6 +401,8 @@ class ExchangeState:
         account = session.account
         statuses = self.statuses.applying_to(account.firm, account.account, session.name)
         statuses += self.kyc.restrictions(account.account) + self.partitions.restrictions()
+        if self.lost_history.uncompared:
+            statuses += ({"": int(Status.REDUCING)},)
         session.statuses = statuses + self.clearing.late_symbols(account.account)
         session.decide_whether_it_takes_orders()
 

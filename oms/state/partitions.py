@@ -43,6 +43,7 @@ class Topic(IntEnum):
     PRICES = 25
     PAYMENT = 26
     TURNOVER = 27
+    LOSS = 40
 
 
 class Purpose(IntEnum):

@@ -112,7 +112,7 @@ def due_run(state: ExchangeState, now_ns: int) -> int:
     settled at its end."""
     clearing, day = state.clearing, state.trading_day
     progress = clearing.progress
-    if not (clearing.switches.automatic and progress.ended_date):
+    if not (clearing.switches.automatic and progress.ended_date) or state.lost_history.waits:
         return 0
     if state.dates.date:
         return _due_by_the_calendar(state, now_ns)

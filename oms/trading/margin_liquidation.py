@@ -167,6 +167,9 @@ def _attempts(
     debt = state.arrears.debts.get(account.name) if call.reason == CallReason.DEBT else None
     if debt and not has_come(state, debt.close_out_date):
         return
+    if state.lost_history.waits:
+        yield "an operator, because the exchange has lost events"
+        return
     held = [each for each in account.positions.values() if each.quantity]
     of_held = (state.fair_access.waiting.get(each.security.symbol) for each in held)
     if any(each and each.of_kinds[account.name, WaitKind.LIQUIDATION] for each in of_held):

@@ -148,6 +148,10 @@ class StageKind(IntEnum):
     SPLIT_ORDERS = 129
     ROUTE_PASSED = 122
     TRIGGER_BY_VENUES = 123
+    # Lost history
+    FOLLOW_LOSS = 130
+    HALT_FOR_LOSS = 131
+    REOPEN_AFTER_LOSS = 132
 
 
 _PERFORM: Final[dict[int, Callable[..., Stages]]] = {}

@@ -116,6 +116,8 @@ def give(
 
 def _spare(state: ExchangeState, account: AccountState, asker: int, purpose: int) -> int:
     partitions, name = state.partitions, account.name
+    if state.lost_history.uncompared:
+        return 0
     if partitions.comparing or account.is_called or name in state.arrears.debts:
         return 0
     if purpose == Purpose.PAYOUT:

@@ -26,6 +26,8 @@ def are_payouts_blocked(state: ExchangeState, name: str) -> bool:
 
 
 def refusal_by_block(state: ExchangeState, name: str) -> str:
+    if state.lost_history.waits:
+        return state.lost_history.refusal()
     if state.kyc.of(name).blocks_payouts:  # an operator may pass this text on to the member
         return (
             f"payouts of {name} are blocked: `exchange compliance kyc show {name}` gives the cause"

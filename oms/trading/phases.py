@@ -14,10 +14,11 @@ from typing import Final
 
 from replicated_exchange.matching.types import BUY, SELL
 from replicated_exchange.oms.events import CancelReason, EventKind, TradingState
+from replicated_exchange.oms.events.codes import LOSS_REASON
 from replicated_exchange.oms.state.exchange_state import ExchangeState
 from replicated_exchange.oms.state.order_state import Order, SpecialOrder
 from replicated_exchange.oms.state.price_protection import PriceProtection, luld_band
-from replicated_exchange.oms.state.trading_state import COLLECTING, TRADING, Listing
+from replicated_exchange.oms.state.trading_state import COLLECTING, NO_ENTRY, TRADING, Listing
 from replicated_exchange.oms.trading import reports, routing_price_moves, stop_losses, stop_reach
 from replicated_exchange.oms.trading.auction_orders import read_result
 from replicated_exchange.oms.trading.auctions import (
@@ -47,6 +48,9 @@ _EXTENSIONS_MAX: Final = 1
 _EXTENSIONS_OF_OLD_RULES: Final = 10
 """Most extensions of a call. After that the auction trades at any price."""
 
+_HALT_FOR_LOSS: Final = int(TradingState.HALTED), LOSS_REASON
+_CALL_AFTER_LOSS: Final = int(TradingState.AUCTION_CALL), LOSS_REASON
+
 _STATE_UNITS: Final = 30
 _COLLECT_UNITS: Final = 10
 
@@ -70,8 +74,15 @@ def awaited_cancels(turn: StageRun, since_ns: int) -> set[str]:
 
 def change_state(turn: StageRun, trading_state: int, reason: str, pause_ends_ns: int = 0) -> Stages:
     """Change an instrument's state: the trades of an auction that ends, then TradingAction, then
-    the turns of waiting orders. With `pause_ends_ns` it overrides the schedule until then."""
-    listing = turn.listing
+    the turns of waiting orders. With `pause_ends_ns` it overrides the schedule until then.
+    After a loss of history, the instrument gets a halt or a call instead of trading."""
+    state, listing, lost = turn.state, turn.listing, turn.state.lost_history
+    if listing.symbol in lost.halted and trading_state not in NO_ENTRY:
+        return halt_for_loss(turn, trading_state, pause_ends_ns)
+    if lost.calls and (ends_ns := lost.calls.get(listing.symbol, 0)) > state.last_time_ns:
+        is_closing = trading_state == state.trading_day.phase == TradingState.CLOSING_AUCTION
+        if trading_state == TRADING or is_closing:
+            return _call_after_loss(turn, ends_ns)
     auction: Stages = (uncross(trading_state),) if is_over(listing, trading_state) else ()
     if auction and listing.trading_state not in COLLECTING and turn.state.rules.stop_losses_wait:
         auction = (stage(StageKind.CROSS_WITHOUT_CALL, 0),)
@@ -79,6 +90,31 @@ def change_state(turn: StageRun, trading_state: int, reason: str, pause_ends_ns:
         turn.events += finish_cancels(turn.state)
     entry = stage(StageKind.ENTER_STATE, trading_state, reason, pause_ends_ns)
     return (*_giving_way(turn), *auction, *stages_for_the_close(listing, trading_state), entry)
+
+
+def scheduled_state(state: ExchangeState) -> int:
+    """The state to which an instrument returns after a pause."""
+    return TRADING if (phase := state.trading_day.phase) is None else phase
+
+
+def halt_for_loss(turn: StageRun, instead_of: int, pause_ends_ns: int) -> Stages:
+    """The halt of oms.trading.lost_history. Its call replaces that of a timed pause."""
+    listing, set_states = turn.listing, turn.state.lost_history.set_states
+    set_states.pop(listing.symbol, None)
+    if not pause_ends_ns and instead_of != scheduled_state(turn.state):
+        set_states[listing.symbol] = int(instead_of)
+    if listing.phase_ends_ns:
+        listing.held, listing.phase_ends_ns = None, 0
+    is_halted = (listing.trading_state, listing.trading_reason) == _HALT_FOR_LOSS
+    return () if is_halted else change_state(turn, *_HALT_FOR_LOSS)
+
+
+def _call_after_loss(turn: StageRun, ends_ns: int) -> Stages:
+    listing = turn.listing
+    if (listing.trading_state, listing.trading_reason) == _CALL_AFTER_LOSS:
+        listing.held, listing.phase_ends_ns = _CALL_AFTER_LOSS, ends_ns
+        return ()
+    return *change_state(turn, *_CALL_AFTER_LOSS, ends_ns), stage(StageKind.REPORT_COLLAR)
 
 
 @stage_of(StageKind.CROSS_WITHOUT_CALL)

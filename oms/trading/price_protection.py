@@ -15,6 +15,7 @@ from typing import Any, Final
 
 from replicated_exchange.matching.types import Side
 from replicated_exchange.oms.events import CancelReason, Event, EventKind, TradingState
+from replicated_exchange.oms.events.codes import LOSS_REASON
 from replicated_exchange.oms.price import BASIS_POINTS
 from replicated_exchange.oms.state.exchange_state import ExchangeState
 from replicated_exchange.oms.state.price_protection import WINDOW_ROWS, PriceProtection
@@ -51,7 +52,6 @@ from replicated_exchange.oms.trading.special_trading import SpecialTrading
 from replicated_exchange.oms.trading.stop_reach import BAND_PAUSE
 from replicated_exchange.oms.version import CURRENT_RULES, Rules
 
-SITE_LOST: Final = "O1"
 BREAKER_HALTS: Final = ("", "MWC1", "MWC2", "MWC3")
 """Halt reasons (ITCH 5.0, Stock Trading Action, Reason)."""
 
@@ -368,7 +368,8 @@ def _reopen(turn: StageRun) -> Stages:
 
 @stage_of(StageKind.REPORT_COLLAR)
 def _report_collar(turn: StageRun) -> Stages:
-    turn.events.append(reports.auction_collar(turn.listing))
+    if turn.symbol not in turn.state.lost_history.halted:
+        turn.events.append(reports.auction_collar(turn.listing))
     return ()
 
 
@@ -455,6 +456,8 @@ def _halt_by_breaker(turn: StageRun, reason: str, ends_ns: int) -> Stages:
     """Halt an instrument that is trading or would resume without an operator."""
     listing = turn.listing
     was_halted = listing.trading_state == _HALTED and not listing.phase_ends_ns
+    if listing.symbol in turn.state.lost_history.halted and listing.trading_reason == LOSS_REASON:
+        was_halted = listing.is_held  # the confirmation must not end the breaker's halt
     if was_halted or listing.trading_state in CLOSED_STATES:
         return ()
     return change_state(turn, _HALTED, reason, ends_ns)
@@ -476,13 +479,16 @@ def _interrupt(turn: StageRun, ends_ns: int) -> Stages:
     if not ends_ns:
         if listing.trading_state in NO_ENTRY and not is_paused:
             return ()
-        listing.held = (_HALTED, SITE_LOST)
-        return change_state(turn, _HALTED, SITE_LOST)
+        listing.held = (_HALTED, LOSS_REASON)
+        return change_state(turn, _HALTED, LOSS_REASON)
     if is_paused:
         listing.phase_ends_ns = max(listing.phase_ends_ns, ends_ns)
     if listing.trading_state != TRADING:
         return ()
-    return (*change_state(turn, _AUCTION_CALL, SITE_LOST, ends_ns), stage(StageKind.REPORT_COLLAR))
+    return (
+        *change_state(turn, _AUCTION_CALL, LOSS_REASON, ends_ns),
+        stage(StageKind.REPORT_COLLAR),
+    )
 
 
 def _level_to_trip(state: ExchangeState, now_ns: int, rules: Rules) -> tuple[int, int]:

@@ -14,13 +14,13 @@ from replicated_exchange.cluster.gaps import ORIGIN_NS, SHARD_NUMBERS, Gap, Gaps
 from replicated_exchange.cluster.interface import AppliedBatch
 from replicated_exchange.cluster.new_history import (
     SECOND,
-    Loss,
     term_after_rescue,
     term_after_restore,
     term_of_restored_entry,
     unrecorded_loss,
 )
 from replicated_exchange.cluster.replica import Replica
+from replicated_exchange.cluster.service import Loss
 from replicated_exchange.cluster.storage.event_store import EventStore
 from replicated_exchange.cluster.storage.journal import Journal
 from replicated_exchange.exchange.service.replicated import ExchangeService

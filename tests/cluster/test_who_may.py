@@ -277,6 +277,7 @@ MAY_ASK: Final = {
     "adjustments": WITH_A_ROLE | {"node"},
     "trading_day": WITH_A_ROLE | {"node"},
     "restored_s": WITH_A_ROLE | {"node"},
+    "lost_history": WITH_A_ROLE | {"node"},
     "currency": WITH_A_ROLE | {"node"},
     "instrument_names": WITH_A_ROLE | {"node"},
     "commits": WITH_A_ROLE | {"node"},

@@ -216,6 +216,7 @@ def test_only_an_operator_lets_a_partition_trade_that_has_replaced_a_lost_log():
     assert names(exchange.order("ANN", "NVDA", BUY, 1, 100)) == ["OrderRejected"]
     exchange.check()
     assert exchange.operate(1, Kind.RELEASE_PARTITION) == ""
+    exchange.confirm(1)
     assert names(exchange.order("ANN", "NVDA", BUY, 1, 100)) == ["OrderAccepted"]
     assert sum(exchange.cash("ANN")) == 10_000
 
@@ -360,12 +361,3 @@ def test_a_message_of_a_lost_history_is_dropped():
     exchange.relay()
     exchange.apply(1, lost)
     assert exchange.cash("ANN") == [10_000, 0]
-
-
-def test_an_operator_releases_a_partition_that_cannot_compare():
-    exchange = Partitioned({"ANN": ("cash", 10_000)})
-    assert "takes orders already" in exchange.operate(0, Kind.RELEASE_PARTITION)
-    exchange.down = {1}
-    exchange.restore(0, exchange.backup(0))
-    assert exchange.operate(0, Kind.RELEASE_PARTITION) == ""
-    assert names(exchange.order("ANN", "AAPL", BUY, 1, 100)) == ["OrderAccepted"]

@@ -7,6 +7,7 @@ import shutil
 
 import pytest
 from support.embedded import EmbeddedExchange, embedded_exchange, started, verb
+from support.lost_history import reopened
 from support.resetting_client import ResettingClient
 from support.web_lab import WebLab
 
@@ -100,6 +101,7 @@ async def test_one_backup_brings_all_partitions_back(tmp_path):
     async with started(EmbeddedExchange(exchange.config)) as again:
         await again.settle()
         assert parts(again) == [(500_000, 0), (500_000, 3_000)]
+        await reopened(again)
         await buy(again, 1, "B", 600_000)
         assert parts(again) == [(250_000, 0), (750_000, 603_000)]
 
@@ -157,6 +159,36 @@ async def test_a_partition_with_empty_disks_waits_for_an_operator(tmp_path, lost
         )
         await start(exchange, lost)
         assert parts(exchange) == [(500_000, 0), (500_000, 3_000)]
+
+
+@pytest.mark.parametrize("lost", [0, 1])
+async def test_a_released_partition_with_empty_disks_continues_with_new_numbers(tmp_path, lost):
+    only, symbol = ("--partition", lost, "--yes"), ("AAPL", "NVDA")[lost]
+    withdrawal = "accounts", "withdraw", "ACC1", "1"
+    async with embedded_exchange(tmp_path / "x", partitions=2, with_pages=True) as exchange:
+        await fund_both(exchange)
+        own = exchange.partitions[lost]
+        await stop(exchange, lost)
+        await exchange.verb("reset", *only)
+        for process in own.config.processes():
+            own.spawn(process.name)
+
+        async def is_noticed():
+            return "EMPTY disks" in (await exchange.command("status")).stdout
+
+        await wait_for(is_noticed, "the status warns", 60, poll_s=1)
+        await exchange.verb("partitions", "release", *only)
+        await exchange.catch_up()
+        assert "instruments stay halted" in (await exchange.command("status")).stdout
+        assert "confirm-restore" in await exchange.refusal(*withdrawal)
+        await reopened(exchange)
+        member = await ResettingClient("CLIENT1").log_on(exchange.config.fix_address("CLIENT1"))
+        member.send("D", (21, 1), *new_order_single("new", symbol, 1, 10, "100"))
+        await member.until(lambda: any(each.get(11) == "new" for each in member.reports))
+        assert int(member.reports[-1].get(37)) - lost * 10**15 > 10**12
+        await member.drop()
+        await exchange.verb(*withdrawal)
+        assert all(each.runs for name, each in own.running.items())
 
 
 async def test_an_account_that_a_restore_of_home_has_lost_is_added_again(tmp_path):
@@ -230,6 +262,7 @@ async def test_the_common_gateways_run_on_while_a_partition_is_restored(tmp_path
         await member.until(lambda: member.messages[-1].msg_type == "5")
         await member.drop()
         await exchange.settle()
+        await reopened(exchange)
         member = await ResettingClient("CLIENT1").log_on(fix)
         await order_by_both(member, "new", "NVDA")
         await member.drop()

@@ -8,6 +8,11 @@ from pathlib import Path
 
 import msgpack
 
+from replicated_exchange.cluster.codec import RENUMBER
+from replicated_exchange.cluster.confirmed_losses import confirming_reason
+from replicated_exchange.cluster.gaps import Gap
+from replicated_exchange.cluster.new_history import loss_in
+from replicated_exchange.cluster.service import Operation
 from replicated_exchange.exchange.config.file import resolved
 from replicated_exchange.exchange.config.settings import first_commands
 from replicated_exchange.exchange.new_folder import partition_tables
@@ -17,6 +22,7 @@ from replicated_exchange.oms.commands import CommandKind as Kind
 from replicated_exchange.oms.commands import as_tuples
 from replicated_exchange.oms.events import OF_THE_RELAY
 from replicated_exchange.oms.events.table import decode
+from replicated_exchange.oms.operators.confirmations import CONFIRMING
 from replicated_exchange.oms.partitions.common_data import COMMON, common_names
 from replicated_exchange.oms.partitions.messages import cursor_in, messages_page
 from replicated_exchange.oms.state_machine import ExchangeStateMachine
@@ -103,7 +109,10 @@ class Partitioned:
         first, service = len(self.logs[number]), self.services[number]
         self._entry(number, commands, operator)
         while command := service.urgent_command(self.now_ns) or service.continuation():
-            self._entry(number, [command], "")
+            if command[0] == RENUMBER:
+                self.record_loss(number, loss_in(command)[0])
+            else:
+                self._entry(number, [command], "")
         return self.logs[number][first:]
 
     def _entry(self, number, commands, operator):
@@ -186,12 +195,28 @@ class Partitioned:
         self.state(number).roles = roles
         del self.logs[number][length:]
 
-    def restore(self, number, backup):
+    def restore(self, number, backup, loss=None):
+        """Without a `loss` only the numbers jump, and nothing waits for a confirmation."""
         self.reload(number, backup)
+        self.record_loss(number, loss)
+
+    def record_loss(self, number, loss):
         self.now_ns += 10**6
         clock_ms, kept = self.now_ns // 10**6 - 1_735_689_600_000, len(self.logs[number])
         events = renumber(self.state(number), clock_ms, (kept, kept + 1), is_rescue=False)
+        if loss is not None:
+            events += self.services[number].hold((kept, kept + 1), loss, self.now_ns)
         self.logs[number] += map(decode, events)
+
+    def confirm(self, number, gap=None):
+        """Confirm a loss, by default the latest."""
+        service, log = self.services[number], self.logs[number]
+        gap = gap or service.status()["lost_history"]["unconfirmed"][-1]
+        reason, command = confirming_reason(Gap(*gap), ""), plain(CONFIRMING)
+        operation = Operation("olga", reason, "", command, command, False, 0)
+        log += map(decode, service.operate(operation, self.now_ns, len(log) + 1).events)
+        self.apply(number)
+        self.relay()
 
     def check(self):
         for service in self.services:

@@ -163,20 +163,25 @@ def release(config: Config, yes: bool) -> None:
     """Let a restored partition take orders while another is away.
 
     After a restore or a rescue, a partition first compares its cash with that of all others. This
-    ends the wait. Cash that moved between them after the backup then counts twice until the other
-    partition is back, so accounts can spend more than they have.
+    ends the wait. Cash may have moved to the other partition after the backup. Until that is back,
+    cash and margin accounts can therefore only close positions, and nothing is paid out.
 
     It also lets a partition trade that has started with empty disks. Its earlier orders and
-    positions stay lost, and it gives out their numbers again, so prefer any backup.
+    positions stay lost, so prefer any backup. As after a restore, its numbers jump, and its market
+    and all payouts wait for `exchange recovery confirm-restore`.
     """
     _check_partitioned(config)
     number, others = config.partition, ask(config, catalog.PARTITION)["comparing"]
     if not others:
         raise Failed(f"partition {number} takes orders already")
     question = f"Take orders without a comparison with partition {joined(others)}?"
-    question += " Some cash may count twice"
+    question += " Cash and margin accounts can only close positions meanwhile"
     if number in others:
         question = "Take orders without the earlier orders, trades and positions of this partition?"
     confirm(yes, question, "nothing was changed")
     act_or_fail(config, ReleasePartition(CommandKind.RELEASE_PARTITION))
-    report({"partition": number, "not_compared": others}, f"partition {number} takes orders")
+    report(
+        {"partition": number, "not_compared": others},
+        f"partition {number} is released. If it has lost history, its market reopens with "
+        "`exchange recovery confirm-restore`; `exchange status` shows what waits",
+    )

@@ -199,6 +199,8 @@ def promote(
             f"site {site} takes orders {leads} ({seconds:.1f} s)",
             f"Events after {kept} are lost; `exchange site lost` lists them at the other site. "
             f"{market}",
+            "Payouts, settlement, liquidations and the router wait for `exchange recovery "
+            "confirm-restore`",
         )
 
 

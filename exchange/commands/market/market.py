@@ -60,6 +60,7 @@ from replicated_exchange.oms.events import (
     TradingAction,
     TradingState,
 )
+from replicated_exchange.oms.events.codes import LOSS_REASON
 from replicated_exchange.oms.operators.market import state_change
 from replicated_exchange.oms.price import format_price
 from replicated_exchange.oms.queries import catalog
@@ -102,7 +103,8 @@ def _add_change(name: str, state: TradingState | None, help_text: str) -> None:
         all_held, ended = ([], []) if symbols else _held_and_ended(config)
         resumed = (states[each] for each in states if each not in ended)
         wanted = next(resumed, None) if state is None else state
-        changed = [each for each in states if states[each] == wanted or (symbols and state is None)]
+        calls, takes_any = _reopening_calls(events), symbols and state is None
+        changed = [each for each in states if states[each] == wanted or each in calls or takes_any]
         now = None if wanted is None else TradingState(wanted).name.lower()
         held = [each for each in all_held if each not in changed]
         ended = [each for each in ended if each not in changed]
@@ -117,6 +119,11 @@ def _add_change(name: str, state: TradingState | None, help_text: str) -> None:
         for reached in dict.fromkeys(states[each] for each in changed):
             names = [each for each in changed if states[each] == reached]
             tell(f"{_words(TradingState(reached).name.lower())}: {listed(names)}")
+        if calls:
+            tell(
+                "history was lost, so members can first cancel their orders in this call; it ends "
+                "by itself, or with a further `exchange market open`"
+            )
         if not changed:
             tell(f"{_words(now or name)}: nothing changed")
         if ended:
@@ -192,6 +199,11 @@ def _check_known(config: Config, symbols: Sequence[str]) -> None:
 
 def _actions(events: list[Any]) -> list[TradingAction]:
     return [TradingAction(*event) for event in events if event[0] == EventKind.TRADING_ACTION]
+
+
+def _reopening_calls(events: list[Any]) -> set[str]:
+    call = TradingState.AUCTION_CALL, LOSS_REASON
+    return {each.symbol for each in _actions(events) if (each.trading_state, each.reason) == call}
 
 
 def _by_symbol(facts: answers.Market) -> dict[str, Any]:

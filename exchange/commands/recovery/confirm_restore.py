@@ -11,7 +11,7 @@ from replicated_exchange.cluster.errors import ClientRefused
 from replicated_exchange.cluster.gaps import SHARD_NUMBERS, Gap
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.exchange import streams
-from replicated_exchange.exchange.commands.nodes import act_or_fail, reason
+from replicated_exchange.exchange.commands.nodes import act_or_fail, ask, reason
 from replicated_exchange.exchange.commands.options import (
     Failed,
     acting_verb,
@@ -26,6 +26,7 @@ from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.output import joined, report, say, wants_json, warn
 from replicated_exchange.exchange.records.posttrade_status import post_trade_status
 from replicated_exchange.oms.operators.confirmations import CONFIRMING
+from replicated_exchange.oms.queries import catalog
 
 _LOOK_EVERY_S: Final = 0.2
 _PATIENCE_S: Final = 20.0
@@ -75,6 +76,7 @@ def _confirm(config: Config, own_reason: str, *, yes: bool) -> tuple[dict[str, A
     gaps = {Gap(*each["gap"]) for each in waiting.values()}.union(latest if unknown else ())
     if any(not each["is_of_copy"] for each in waiting.values()):
         gaps.update(latest)  # a part that has lost its later events would wait for this one next
+    gaps.update(Gap(*each) for each in ask(config, catalog.LOST_HISTORY)["unconfirmed"])
     facts = {"confirmed": sorted(gaps), "destinations": waiting, "unknown": unknown}
     if not gaps:
         return facts | {"still_waiting": []}, "no destination waits for a confirmation"

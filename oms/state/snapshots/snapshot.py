@@ -74,6 +74,7 @@ from replicated_exchange.oms.state.indices import Indices
 from replicated_exchange.oms.state.kyc import Kyc
 from replicated_exchange.oms.state.kyc_findings import KycFindings
 from replicated_exchange.oms.state.linked_orders import OrderLists
+from replicated_exchange.oms.state.lost_history import LostHistory
 from replicated_exchange.oms.state.mark_rules import MarkRules
 from replicated_exchange.oms.state.operator_tasks import Tasks, row_without_secrets
 from replicated_exchange.oms.state.order_amounts import OrderAmounts
@@ -181,6 +182,7 @@ SECTIONS: Final[dict[str, Callable[[Iterable[Part]], Any]]] = {
     "audit_trees": AuditTrees,
     "closes": Closes,
     "restores": Restores,
+    "lost_history": LostHistory,
     "tasks": Tasks,
     "auctions": Auctions,
     "competition": Competition,
