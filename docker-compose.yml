@@ -65,6 +65,7 @@ services:
   posttrade:
     <<: *process
     command: [posttrade]
+    depends_on: [node1, node2, node3]  # they stop after it, so that the archive gets their last events
     environment: {PGPASSWORD: "${POSTGRES_PASSWORD:-password}"}  # used if store.postgres is set
     volumes: ["posttrade:/data", "archive:/archive", "posttrade-tls:/etc/exchange/tls:ro"]
     ports: ["127.0.0.1:8095:8095"]

@@ -149,6 +149,8 @@ def _service(name: str, config: Config, process: Process) -> Iterator[str]:
     anchor = "node" if process.kind is NODE else "process"
     yield from ("", f"  {name}:", f"    <<: *{anchor}", f"    command: {json.dumps(words)}")
     if process.kind is POST_TRADE:
+        nodes = (config.flat_name(service_of(each)) for each in config.processes(NODE))
+        yield f"    depends_on: [{', '.join(nodes)}]"
         yield '    environment: {PGPASSWORD: "${POSTGRES_PASSWORD:-password}"}'
     yield from _mounts(
         f"{_data_volume(name, process)}:/data",

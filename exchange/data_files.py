@@ -24,6 +24,9 @@ SPARE_RECORDS: Final = "posttrade-spare"
 SERVED_MARK: Final = "posttrade/served"
 """A post-trade process with a spare keeps its token here until it sees that the other one serves.
 Only its presence and its order among two count, so it has no checksum."""
+NO_ROUTER: Final = "no-router"
+"""A restored copy has this file. Only its presence counts, so it has no checksum."""
+KEYS_SAVED: Final = "keys-saved"
 _WRITERS: Final = {
     "node": ("node-", "audit-"),
     "witness": ("witness",),
@@ -378,6 +381,13 @@ KINDS: Final = (
         ("web-factors.key", "operations-factors.key"),
         Format.LOGIN_KEY,
         *(Backup.LEFT_OUT, Restore.KEPT, Rescue.KEPT, Reset.KEPT),
+    ),
+    Kind("the fingerprints of the keys that were saved", (f"{KEYS_SAVED}*",), *_OF_MACHINE),
+    Kind(
+        "the mark of a copy, which starts no router",
+        (f"{NO_ROUTER}*",),
+        Format.UNCHECKED,
+        *(Backup.LEFT_OUT, Restore.WRITTEN, Rescue.KEPT, Reset.KEPT),
     ),
     Kind(
         "sockets, unfinished files, and files of earlier releases",

@@ -21,8 +21,8 @@ from replicated_exchange.cluster.machine.folders import make_folder
 from replicated_exchange.cluster.server.small_files import PRIVATE, write_file
 from replicated_exchange.cluster.storage.database import open_to_read
 from replicated_exchange.exchange.config.file import Config
-from replicated_exchange.exchange.data_files import ASIDE, SPARE_RECORDS
-from replicated_exchange.exchange.output import joined
+from replicated_exchange.exchange.data_files import ASIDE, KEYS_SAVED, SPARE_RECORDS
+from replicated_exchange.exchange.output import joined, warn
 from replicated_exchange.oms.commands import as_tuples
 from replicated_exchange.posttrade.consumer import Unavailable
 from replicated_exchange.posttrade.exports.short_codes import FILE_NAME as REGISTER
@@ -68,6 +68,15 @@ def leave_mark(config: Config, erasure: Erasure) -> None:
     for folder in _folders(config):
         make_folder(folder / MARKS, 0o700)
         write_file(folder / MARKS / f"{erasure.time_ns}.erasure", content, PRIVATE)
+
+
+def warn_of_saved_keys(config: Config) -> None:
+    """After an erasure, which the saved keys could undo."""
+    if (config.data_dir / KEYS_SAVED).exists():
+        warn(
+            "the saved keys are older than this erasure. To complete it, replace their file with "
+            "`exchange recovery save-keys FILE`, and destroy its copies"
+        )
 
 
 def read_marks(config: Config) -> tuple[list[Erasure], list[Path]]:

@@ -81,7 +81,11 @@ def _encoded(value: Key | Record) -> bytes:
 
 def read_file(path: Path, kind: type[_File]) -> _File:
     """Raises OSError, also for a damaged file, and PersonalDataError for one of a later release."""
-    head, _, body = path.read_bytes().partition(b"\n")
+    return _decoded(path.read_bytes(), path, kind)
+
+
+def _decoded(content: bytes, path: Path, kind: type[_File]) -> _File:
+    head, _, body = content.partition(b"\n")
     version, _, digest = head.partition(b" ")
     is_whole = digest == hashlib.sha256(body).hexdigest().encode()
     if is_whole and version.isdigit() and int(version) > FORMAT:
@@ -225,6 +229,27 @@ class PersonalData:
                     changed += self._spread(name, key, record)
             return changed
 
+    def key_files(self) -> dict[str, bytes]:
+        """The newest key or mark of each account, by its path below a folder."""
+        with self._locked():
+            keys = {name: self._newest_of(Key, name) for name in self._names()}
+        return {f"{KEYS}/{name}.key": _encoded(key) for name, key in keys.items() if key}
+
+    def take_keys(self, files: Mapping[str, bytes]) -> list[str]:
+        """Add those of some `key_files` that outrank the present ones, and return their names. So
+        an erased key never returns. Also raises OSError."""
+        if files:
+            make_folder(self.folders[0] / KEYS, 0o700)
+        taken = []
+        with self._locked():
+            for file, content in files.items():
+                saved = _decoded(content, Path(file), Key)
+                key, record = self._newest(name := _name(saved.account))
+                if key is None or key.rank < saved.rank:
+                    self._spread(name, saved, record)
+                    taken.append(file)
+        return taken
+
     def disks(self) -> int:
         """The number of file systems that hold a copy."""
         return len({each.stat().st_dev for each in self._present()})
@@ -233,8 +258,8 @@ class PersonalData:
         if record is not None and (key is None or key.generation < record.generation):
             raise PersonalDataError(
                 f"the key of {record.account} is in none of the folders, and no backup has it: "
-                f"bring back a mirror or a copy of {KEYS}, or use `exchange compliance kyc "
-                "store --replace`"
+                "bring back a mirror, run `exchange recovery restore-keys FILE`, or use `exchange "
+                "compliance kyc store --replace`"
             )
         if key is None:
             return None

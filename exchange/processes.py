@@ -130,8 +130,8 @@ def check_no_unfinished_restore(config: Config) -> None:
     """Raise ConfigError if a restore was interrupted."""
     if (path := unfinished_restore(config)).exists():
         problem = (
-            f"{path} was left by an interrupted restore. `exchange reset --for-restore` sets it "
-            "aside with the folders beside it; then restore again"
+            f"{path} was left by an interrupted restore. Repeat it with --replace, or after "
+            "`exchange reset --for-restore`"
         )
         raise ConfigError("data_dir", problem, "exchange restore my-backup")
 

@@ -19,7 +19,7 @@ services:
     networks: [exchange]
     restart: unless-stopped  # not after `docker compose kill`
     environment: {EXCHANGE_STAY: "1"}  # a refusal makes a container unhealthy, and no crash loop: deploy/entrypoint
-    stop_grace_period: 15s
+    stop_grace_period: 30s  # the post-trade process flushes the archive for up to 20 s
     volumes: ["../exchange.toml:/etc/exchange/exchange.toml:ro"]
 
   node:

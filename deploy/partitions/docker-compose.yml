@@ -132,6 +132,7 @@ services:
   p1-posttrade:
     <<: *process
     command: ["run", "posttrade", "--partition", "1"]
+    depends_on: [p1-node1, p1-node2, p1-node3]
     environment: {PGPASSWORD: "${POSTGRES_PASSWORD:-password}"}
     volumes:
       - *configuration

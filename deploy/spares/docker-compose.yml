@@ -100,6 +100,7 @@ services:
   posttrade-spare:
     <<: [*process, *machine-2]
     command: [posttrade, --spare]
+    depends_on: [node1, node2, node3]  # they stop after it, so that the archive gets their last events
     environment: {PGPASSWORD: "${POSTGRES_PASSWORD:-password}"}
     volumes: ["posttrade-spare:/data", "archive:/archive", "posttrade-spare-tls:/etc/exchange/tls:ro", *configuration]
     ports: ["127.0.0.1:8097:8097"]

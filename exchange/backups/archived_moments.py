@@ -54,7 +54,9 @@ class ArchivedMoments:
         if not self.segments:
             raise BackupError(
                 f"{self._place} has no readable segment. Mount it, or name the archive with "
-                "--archive: `exchange reset` without --for-restore renames one beside exchange.toml"
+                "--archive: `exchange reset` without --for-restore renames one beside "
+                "exchange.toml. If the exchange was killed before it wrote its first segment, "
+                "restore without --time and --at"
             )
         if others := {segment.exchange_id for segment in self.segments} - {exchange_id}:
             raise BackupError(

@@ -9,11 +9,21 @@ from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.output import joined, wants_json
 
 
+def takeover_of(config: Config, *, as_copy: bool = False) -> tuple[dict[str, list[str]], list[str]]:
+    """The destinations for --json, and the text about them. Neither has a secret."""
+    lines = [*_of_readers(config), *_others(config, as_copy=as_copy)]
+    text = _warning(lines, as_copy) if lines else []
+    if as_copy and config.venues:
+        text.append("The copy starts no router, so it reaches no venue.")
+    return {"outside_destinations": lines}, text
+
+
 def announce_takeover(config: Config, *, as_copy: bool = False) -> dict[str, list[str]]:
-    """Print one line for each destination, without secrets, and return the same for --json."""
-    if lines := [*_of_readers(config), *_others(config)]:
-        streams.echo(_warning(config, lines, as_copy), err=wants_json())
-    return {"outside_destinations": lines}
+    """Print that text, and return the facts."""
+    facts, text = takeover_of(config, as_copy=as_copy)
+    for each in text:
+        streams.echo(each, err=wants_json())
+    return facts
 
 
 def _of_readers(config: Config) -> Iterator[str]:
@@ -33,9 +43,9 @@ def _of_readers(config: Config) -> Iterator[str]:
         yield f"members' mail, through {notifications.mail_server}"
 
 
-def _others(config: Config) -> Iterator[str]:
+def _others(config: Config, *, as_copy: bool) -> Iterator[str]:
     addresses = config.addresses
-    for venue in config.venues:
+    for venue in () if as_copy else config.venues:
         yield f"venue {venue.name}: the FIX session {venue.sender_comp_id} at {venue.address}"
     for mirror in config.kyc.mirrors:
         yield f"mirror of personal data: {mirror}"
@@ -46,22 +56,8 @@ def _others(config: Config) -> Iterator[str]:
         yield f"witness of the sites: {addresses.witness}"
 
 
-def _warning(config: Config, lines: list[str], as_copy: bool) -> str:
+def _warning(lines: list[str], as_copy: bool) -> list[str]:
+    head = "TAKEN OVER, outside the data folder (for a rehearsal, restore with --as-copy):"
     if as_copy:
         head = "The copy WRITES to these destinations. None of them may be the real exchange's:"
-        return "\n  ".join([head, *lines])
-    advice = []
-    if any(_of_readers(config)):
-        advice.append(
-            "The post-trade process writes nothing there until you run `exchange recovery "
-            "confirm-restore`. The exceptions are an empty destination, and an archive beside "
-            "exchange.toml that loses no events."
-        )
-    if any(_others(config)):
-        advice.append("The feed, and any venue, mirror or witness, is used from the start.")
-    advice.append(
-        "For a rehearsal or a test system, use `exchange restore BACKUP --as-copy` with an "
-        "exchange.toml that has destinations of its own."
-    )
-    listing = "\n  ".join(["TAKEN OVER, outside the data folder:", *lines])
-    return f"{listing}\n{' '.join(advice)}"
+    return ["\n  ".join([head, *lines])]

@@ -94,6 +94,22 @@ def is_encrypted(path: Path) -> bool:
         return file.read(len(MAGIC)) == MAGIC
 
 
+def encrypted(plain: bytes, keys: Keys) -> bytes:
+    """For content that fits into memory."""
+    return bytes(_library().encrypt(plain, keys.public))
+
+
+def decrypted(content: bytes, path: Path, keys: Keys) -> bytes:
+    """The reverse, for content that was read from `path`. Raises BackupError."""
+    library = _library()
+    try:
+        return bytes(library.decrypt(content, keys.secret))
+    except library.DecryptError as error:
+        raise BackupError(
+            f"{path}: {keys.path} does not decrypt it. Name the secret key for which it was made"
+        ) from error
+
+
 class _Output:
     """Keeps the error of a write, because pyrage drops that of its last one."""
 

@@ -44,15 +44,23 @@ def extent_of_reset(paths: Iterable[Path], zone: tzinfo) -> str:
 
 
 def lost_by_restore(
-    config: Config, manifest: Manifest, open_archive: Callable[[], Archive | None]
+    config: Config,
+    manifest: Manifest,
+    open_archive: Callable[[], Archive | None],
+    *,
+    is_running: bool,
 ) -> Iterator[str]:
     """A sentence for each place that has events after the backup."""
     zone = config.trading_day.time_zone
     folders = sorted(config.data_dir.glob(f"{ASIDE}/*/node-*/wal"))
     latest = [each.parent for each in folders if each.parents[1] == folders[-1].parents[1]]
-    for log in logs_by_length([*latest, *config.data_dir.glob("node-*")]):
+    if is_running and (nodes := answering_nodes(config, manifest.exchange_id)):
+        status = max(nodes.values(), key=lambda each: each["event_seq"])
+        later = Gaps(status.get("event_gaps", ())).count(manifest.event_seq, status["event_seq"])
+        yield f"The exchange is RUNNING, and has {counted(max(later, 0), 'later event')} so far."
+    for log in logs_by_length([] if is_running else [*latest, *config.data_dir.glob("node-*")]):
         if log.cluster_id == manifest.exchange_id and log.event_seq > manifest.event_seq:
-            yield f"{_beyond(log, manifest.event_seq, zone)} That folder stays as it is."
+            yield f"{_beyond(log, manifest.event_seq, zone)} That folder is not deleted."
         break
     with suppress(Unavailable, OSError, ConfigError):  # a restore must work without it
         yield from _in_archive(open_archive(), manifest, zone)

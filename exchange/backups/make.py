@@ -704,7 +704,7 @@ class _Copier:
         identity = replica.identity
         self.notes += [
             f"NOT in the backup: {key}, which the authenticator apps of {counted(count, 'user')} "
-            "need. Keep a copy of it elsewhere"
+            "need. `exchange recovery save-keys FILE` saves it"
             for key, count in users_by_key(replica.service.state).items()
         ]
         name = f"{NODE}/snapshots/{snapshot_name(index)}"

@@ -41,10 +41,10 @@ def backups_for(configs: Sequence[Config], folder: Path) -> list[tuple[Config, P
 
 
 @contextmanager
-def restoring_together(configs: Sequence[Config]) -> Iterator[None]:
-    """Mark the restores of several partitions as unfinished before the first one starts. Otherwise
-    a partition whose turn has not come could start empty. Raises BackupError."""
-    marked = configs if configs[1:] else ()
+def restoring_together(configs: Sequence[Config], *, replaces: bool) -> Iterator[None]:
+    """Mark the restores as unfinished before the first one starts. Otherwise a partition whose turn
+    has not come, or whose data has been set aside, could start empty. Raises BackupError."""
+    marked = configs if replaces or configs[1:] else ()
 
     def mark() -> None:
         for each in marked:
@@ -60,6 +60,6 @@ def restoring_together(configs: Sequence[Config]) -> Iterator[None]:
         with suppress(OSError):
             mark()
         if marked and isinstance(error, BackupError):
-            remedy = "Run `exchange reset --for-restore` before you repeat the restore"
+            remedy = "Repeat it with --replace, or after `exchange reset --for-restore`"
             raise BackupError(f"{error}. {remedy}") from error
         raise

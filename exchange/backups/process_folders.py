@@ -6,7 +6,7 @@ from __future__ import annotations
 import errno
 import sqlite3
 import time
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import closing, suppress
 from itertools import count, product
 from pathlib import Path
@@ -87,29 +87,38 @@ def sources(config: Config, manifest: Manifest) -> dict[str, str]:
 
 
 def restored_folders(
-    config: Config, manifest: Manifest, *, as_copy: bool, process: str = ""
+    config: Config,
+    manifest: Manifest,
+    note: Callable[[str], object],
+    *,
+    as_copy: bool,
+    process: str = "",
+    after_reset: bool = False,
 ) -> list[str]:
     """The folders besides those of nodes that a whole restore creates, or only those of a process.
-    Raises BackupError."""
+    `note` gets the sentences for the operator. Raises BackupError."""
     names = [name for name in sources(config, manifest) if process in ("", process_of(name))]
+    leaving = to_be_reset(config.data_dir, for_restore=True) if after_reset else []
     for name in [*names]:
+        if config.data_dir / name in leaving and not as_copy:
+            continue
         if reason := _reason_to_leave_out(config, manifest, name, as_copy):
-            say(f"{name} is not restored: {reason}")
+            note(f"{name} is not restored: {reason}")
             names.remove(name)
-        elif notice := _notice_of_replacing(config, name):
-            say(notice)
+        elif process and (notice := _notice_of_replacing(config, name)):
+            note(notice)
     if PERSONAL_DATA in names:
-        say(
+        note(
             "backups never contain the keys of personal data: `exchange compliance kyc repair` "
-            "fetches them"
+            "fetches them from a mirror, and `exchange recovery restore-keys` from a saved file"
         )
     return names
 
 
-def warn_without_ledger(config: Config, manifest: Manifest) -> None:
-    """On every machine of a restore, because none may restore the post-trade process."""
-    if post_trade.STORE in post_trade.configured_folders(config).keys() - manifest.processes:
-        say(_NO_LEDGER)
+def ledger_warnings(config: Config, manifest: Manifest) -> list[str]:
+    """For every machine of a restore, because none may restore the post-trade process."""
+    lacking = post_trade.configured_folders(config).keys() - manifest.processes
+    return [_NO_LEDGER] if post_trade.STORE in lacking else []
 
 
 def _reason_to_leave_out(config: Config, manifest: Manifest, name: str, as_copy: bool) -> str:
@@ -138,7 +147,7 @@ def _notice_of_replacing(config: Config, name: str) -> str:
                 content = f"has events up to {post_trade.span_of(path, kind.format).last}"
             except sqlite3.Error as error:
                 content = f"cannot be read ({error})"
-            return f"{path} {content}. A restore would set it aside, and use the backup's"
+            return f"{path} {content}. The restore sets it aside, and uses the backup's"
     return ""
 
 
@@ -149,7 +158,7 @@ def folders_of_processes(
     whole = [name for name in processes if name in (POST_TRADE.name, SPARE_RECORDS)]
     names = set(processes).difference(whole)
     for process in whole:
-        names.update(restored_folders(config, manifest, as_copy=as_copy, process=process))
+        names.update(restored_folders(config, manifest, say, as_copy=as_copy, process=process))
         if not names:
             raise BackupError(f"--process {process}: nothing of it can be restored here")
     for name in (name for name in processes if name not in whole and is_top_name(name, _REPLACED)):
@@ -272,13 +281,19 @@ def cut_back_candles(config: Config, path: Path, last_message: int) -> None:
         store.cut_back(last_message)
 
 
-def clear_the_way(config: Config, made: Sequence[str], *, with_keys: bool = True) -> None:
-    """Set aside what a restore replaces. Raises OSError."""
+def in_the_way(config: Config, made: Sequence[str], *, with_keys: bool = True) -> list[Path]:
+    """The entries that a restore of these folders replaces."""
     data = config.data_dir
     paths = [data / name for name in made if _is_replaced(name) and (data / name).exists()]
     for kind in KINDS if with_keys else ():
         paths += files_of(kind, data) if kind.restore is Restore.SET_ASIDE else ()
-    if paths:
+    return paths
+
+
+def clear_the_way(config: Config, made: Sequence[str], *, with_keys: bool = True) -> None:
+    """Set those aside. Raises OSError."""
+    data = config.data_dir
+    if paths := in_the_way(config, made, with_keys=with_keys):
         names = joined(str(path.relative_to(data)) for path in paths)
         say(f"moved {names} to {set_aside(data, paths, keeps_folders=True)}")
 

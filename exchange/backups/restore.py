@@ -73,27 +73,33 @@ def running_processes(config: Config) -> list[str]:
     return list(dict.fromkeys(running))
 
 
-def check_target(config: Config, node_ids: Iterable[int], *, with_gateways: bool) -> None:
-    """Raise BackupError if the exchange is running or a target folder exists. A gateway's folder
-    that is not in the backup is newer and does not match it."""
-    if names := ", ".join(map(config.full_name, running_processes(config))):
-        raise BackupError(
-            f"{names}: still running. Stop every process first, on one machine with `exchange down`"
+def obstacle_in(
+    config: Config, running: Sequence[str], node_ids: Iterable[int], *, with_gateways: bool
+) -> str:
+    """A refusal if the exchange is running or a target folder exists, and else "". A gateway's
+    folder that is not in the backup is newer and does not match it."""
+    if names := ", ".join(map(config.full_name, running)):
+        return (
+            f"{names}: still running. Stop every process first, or add --replace, which stops the "
+            "exchange and sets its data aside"
         )
-    staging = unfinished_restore(config)
-    if staging.exists():
-        raise BackupError(
-            f"{staging}: left by an interrupted restore. `exchange reset --for-restore` sets it "
-            "aside with the folders beside it; then repeat"
-        )
+    remedy = "To set the old data aside, add --replace, or run `exchange reset --for-restore` first"
+    if (staging := unfinished_restore(config)).exists():
+        return f"{staging}: left by an interrupted restore. {remedy}"
     folders = [config.data_dir / f"node-{node_id}" for node_id in node_ids]
     folders += sorted(config.data_dir.glob(GATEWAYS)) if with_gateways else []
     for path in folders:
         if path.exists() and (not path.is_dir() or any(path.iterdir())):
-            raise BackupError(
-                f"{path}: already exists and is not overwritten. `exchange reset --for-restore` "
-                "shows what the folders contain, and sets them aside"
-            )
+            return f"{path}: already exists and is not overwritten. {remedy}"
+    return ""
+
+
+def bytes_needed(
+    config: Config, manifest: Manifest, node_ids: Sequence[int], gateways: Sequence[str]
+) -> int:
+    """About the size of these folders."""
+    each_node = manifest.size_of([NODE]) + config.cluster.segment_bytes
+    return len(node_ids) * each_node + manifest.size_of(gateways)
 
 
 def restored_identity(config: Config, manifest: Manifest, *, as_copy: bool) -> Identity:
@@ -174,15 +180,14 @@ def restore(
         staging.rmdir()
         _DISK.sync_directory(config.data_dir)
     except (OSError, JournalError) as error:
-        each_node = manifest.size_of([NODE]) + config.cluster.segment_bytes
-        needed = len(node_ids) * each_node + manifest.size_of(gateways)
+        needed = bytes_needed(config, manifest, node_ids, gateways)
         raise not_created(config, made, error, needed) from error
     for key, count in users_by_key(replica.service.state).items():
         if is_missing_or_empty(config.data_dir / key):
             warn(
-                f"{counted(count, 'user')} cannot log in with an authenticator app until you copy "
-                f"{key} to the machine of their page. It is in no backup, and not in "
-                f"{config.data_dir}"
+                f"{counted(count, 'user')} cannot log in with an authenticator app until the "
+                f"machine of their page has {key}. It is in no backup, and not in "
+                f"{config.data_dir}: `exchange recovery restore-keys FILE` puts it back"
             )
     return term
 

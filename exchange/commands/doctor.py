@@ -63,9 +63,9 @@ def doctor(
 ) -> int:
     """Check this machine and its peers, with a remedy for each fault.
 
-    The groups of checks are configuration, certificates, versions, postgres, clock, disk, kernel,
-    cores, limits, ports and peers. The exchange may run or not. Nothing is changed: the only file
-    written is a temporary one that tests the disk. Exit 1 if a check fails.
+    The groups of checks are configuration, certificates, keys, versions, postgres, clock, disk,
+    kernel, cores, limits, ports and peers. The exchange may run or not. Nothing is changed: the
+    only file written is a temporary one that tests the disk. Exit 1 if a check fails.
     """
     from replicated_exchange.exchange.doctor.examination import NAMES, examine, named
     from replicated_exchange.exchange.doctor.machine import Machine
@@ -99,7 +99,7 @@ def doctor(
 
 def _lines(check: Check) -> Iterator[str]:
     verdict = "skip" if check.skipped else "ok" if check.ok else "FAIL"
-    head = f"{verdict:<5} {check.name}".ljust(len(_INDENT))
+    head = f"{'WARN' if check.warns else verdict:<5} {check.name}".ljust(len(_INDENT))
     for start, text in ((head, check.found), (f"{'remedy: ':>{len(_INDENT)}}", check.remedy)):
         yield from textwrap.wrap(
             text,

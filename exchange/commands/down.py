@@ -2,16 +2,17 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from contextlib import closing
 
 import click
 
 from replicated_exchange.cluster.machine import system
-from replicated_exchange.cluster.server.tls import is_node_name
 from replicated_exchange.exchange.commands import options
 from replicated_exchange.exchange.commands.options import Failed, cli, config_verb
 from replicated_exchange.exchange.config.file import Config
-from replicated_exchange.exchange.output import config_words, joined, program, report
+from replicated_exchange.exchange.config.process_table import NODE, POST_TRADE
+from replicated_exchange.exchange.output import config_words, joined, program, report, warn
 from replicated_exchange.exchange.processes import embedding_pid
 from replicated_exchange.exchange.roll.control import SupervisorLink
 from replicated_exchange.exchange.supervision import lifecycle
@@ -36,11 +37,28 @@ def down(config: Config, timeout_s: int) -> None:
 
     Stops `exchange up`, whether it runs in the background or in another terminal, and then the
     processes that were started one by one. The nodes stop last, so that clients are logged out in
-    order. Processes on other machines and in containers are not affected.
+    order, and the archive gets all events; a warning says if it has not. Processes on other
+    machines and in containers are not affected.
 
     Exits with 0 also if nothing runs. To stop only the trading, use `exchange market close`.
     """
     partitions = lifecycle.chosen_partitions(config, options.named_partition())
+    stopped, lacks = stop_exchange(config, partitions, timeout_s)
+    is_whole = len(partitions) >= len(config.partitions)
+    subject = "The exchange" if is_whole else f"Partition {config.partition}"
+    sentence = f"{subject} has stopped. Its data is kept."
+    if not stopped:
+        sentence = f"Nothing to stop: no process on this machine uses {config.data_dir}."
+    report(
+        {"stopped": stopped, "data_dir": str(config.data_dir), "archive_problems": lacks}, sentence
+    )
+
+
+def stop_exchange(
+    config: Config, partitions: list[Config], timeout_s: int
+) -> tuple[dict[str, int], list[str]]:
+    """Return the pids that were stopped, and a sentence for each archive that lacks events. Raises
+    ExitWith."""
     for each in partitions:
         for process in each.processes():
             if (pid := embedding_pid(each, process.name)) is not None:
@@ -48,15 +66,15 @@ def down(config: Config, timeout_s: int) -> None:
                 raise Failed(f"{problem}; stop it there")
     supervisors = _supervisors(partitions)
 
-    def running(*, with_nodes: bool = True) -> dict[str, int]:
+    def running(*without: str) -> dict[str, int]:
         return {
             each.full_name(name): pid
             for each in partitions
             for name, pid in lifecycle.own_pids(each).items()
-            if with_nodes or not is_node_name(name)
+            if not name.startswith(without)
         }
 
-    stopped = running()
+    stopped, ends = running(), list(_archive_ends(partitions))
 
     def stop(pids: dict[str, int]) -> None:
         stopped.update(pids)
@@ -69,14 +87,32 @@ def down(config: Config, timeout_s: int) -> None:
         _leave(config, shared, timeout_s)
     else:
         stop(supervisors)
-    stop(running(with_nodes=False))
+    stop(running(NODE.name, POST_TRADE.name))
+    stop(running(NODE.name))
     stop(running())
-    is_whole = len(partitions) >= len(config.partitions)
-    subject = "The exchange" if is_whole else f"Partition {config.partition}"
-    sentence = f"{subject} has stopped. Its data is kept."
-    if not stopped:
-        sentence = f"Nothing to stop: no process on this machine uses {config.data_dir}."
-    report({"stopped": stopped, "data_dir": str(config.data_dir)}, sentence)
+    lacks = [_check_archive(each, event_seq) for each, event_seq in ends if event_seq]
+    return stopped, [*filter(None, lacks)]
+
+
+def _archive_ends(partitions: list[Config]) -> Iterator[tuple[Config, int]]:
+    """The last event of each running partition whose archive this machine writes."""
+    for each in partitions:
+        is_writer = any(each.data_dir.glob(f"log/{POST_TRADE.name}*.log"))
+        if each.archive.is_configured and is_writer and lifecycle.own_pids(each):
+            from replicated_exchange.exchange.records.archive_flush import last_event
+
+            yield each, system.run(last_event(each))
+
+
+def _check_archive(config: Config, event_seq: int) -> str:
+    from replicated_exchange.exchange.records.archive_flush import shortfall
+
+    if not (problem := shortfall(config, event_seq)):
+        return ""
+    logs = f"{program()} logs {config.full_name(POST_TRADE.name)}{config_words(config)}"
+    remedy = f"The nodes' folders have the later events, so keep them. See `{logs}`"
+    warn(f"{config.labelled(problem)}. {remedy}")
+    return config.labelled(problem)
 
 
 def _supervisors(partitions: list[Config]) -> dict[str, int]:

@@ -43,6 +43,7 @@ from replicated_exchange.exchange.processes import (
 from replicated_exchange.exchange.traders_status import guard_of
 from replicated_exchange.exchange.tuning import environment_of
 
+_START_S: Final = 300
 _ASKS_AFTER_NS: Final = 90 * 86_400 * 10**9
 _supervised_option = click.option("--supervised", type=int, default=None, hidden=True)
 """The pid of `exchange up`, which passes it to its children."""
@@ -56,7 +57,7 @@ _supervised_option = click.option("--supervised", type=int, default=None, hidden
     "--timeout",
     "timeout_s",
     type=click.IntRange(1),
-    default=300,
+    default=_START_S,
     show_default=True,
     metavar="SECONDS",
     help="How long --detach waits for the processes.",
@@ -88,7 +89,8 @@ def up(
 
     Prints the addresses to open when orders are accepted, and runs until Ctrl-C, SIGTERM or
     `exchange down`. With --detach it runs in the background, and this command returns when all
-    processes are ready. If one of them fails to start, all are stopped again.
+    processes are ready. If one of them fails to start, all are stopped again. It does not wait for
+    `exchange recovery confirm-restore`, but names it; the JSON then has "unconfirmed".
 
     After a stop of four days it warns how much time has passed. After 90 days it asks whether the
     clock is right, but only on a terminal and without --json.
@@ -167,6 +169,19 @@ def up(
             return system.run(supervisor.run(lambda: any(gone() for _, gone in held.values())))
     except lifecycle.AlreadyUp:
         raise _already_running(config, ["another `exchange up`"]) from None
+
+
+def start_restored(config: Config, *, restarts: bool) -> None:
+    """As `exchange up --detach`, without its text. Raises ExitWith."""
+    from replicated_exchange.exchange.supervision.lifecycle import chosen_partitions
+
+    named = options.named_partition()
+    for each in (partitions := chosen_partitions(config, named)):
+        check_data_dir(each)
+        _check_ports(each)
+    _check_time(partitions, may_ask=False)
+    flags = [] if named is None else ["--partition", str(named)]
+    _start_detached(config, [*flags, *["--restart"] * restarts], _START_S)
 
 
 def _check_time(partitions: list[Config], *, may_ask: bool) -> None:

@@ -26,6 +26,8 @@ _ENDPOINT: Final = Kind(
 _REGION: Final = Kind(matching(r"[a-z0-9]+(-[a-z0-9]+)*"), "the name of a region", '"eu-west-1"')
 _CREDENTIALS: Final = keys.choice({"key": "key", "aws": "aws"})
 _LOCK: Final = keys.choice({"compliance": "COMPLIANCE", "governance": "GOVERNANCE", "none": ""})
+FLUSH_S = 20.0
+"""The longest flush at a stop. systemd and the containers kill the process after 30 s."""
 
 
 @dataclass(frozen=True, slots=True)

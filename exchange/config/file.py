@@ -59,6 +59,7 @@ from replicated_exchange.exchange.config.process_table import (
     NODE,
     OPERATORS_HTTP,
     PROCESSES,
+    ROUTER,
     UNICAST_FEED,
     WEB,
     Process,
@@ -73,7 +74,7 @@ from replicated_exchange.exchange.config.sites import Sites, check_sites
 from replicated_exchange.exchange.config.text_file import read_text_file, toml_problem
 from replicated_exchange.exchange.config.trading_day import TradingDaySection, check_trading_day
 from replicated_exchange.exchange.config.tuning import Tuning, check_tuning
-from replicated_exchange.exchange.data_files import SPARE_RECORDS
+from replicated_exchange.exchange.data_files import NO_ROUTER, SPARE_RECORDS
 from replicated_exchange.gateway.fix.session_layer.settings import FixSessionSettings
 from replicated_exchange.gateway.http.access_files import AccessLogSettings
 from replicated_exchange.gateway.ouch.settings import OuchUserSettings
@@ -325,6 +326,11 @@ class Config:
         """Whether a post-trade process raises alerts."""
         return self.addresses.posttrade is not None and self.surveillance.enabled
 
+    @property
+    def is_copy(self) -> bool:
+        """Whether the data folder is a restored copy, which must not log on at the real venues."""
+        return os.path.exists((self.whole or self).data_dir / NO_ROUTER)
+
     def processes(self, *kinds: ProcessKind) -> list[Process]:
         """The processes of these kinds, () being all, in the order in which they are started. A
         spare follows its process."""
@@ -335,6 +341,7 @@ class Config:
             or self.served(kind)
             for first in self.places(kind)
             if kind is not WEB or first.number not in self.web.removed_gateways
+            if kind is not ROUTER or not self.is_copy
             for process in filter(None, (first, self.spare_of(first)))
         ]
 
@@ -401,6 +408,12 @@ class Config:
                 state = "is unknown here (`exchange cluster nodes add` adds a node)"
             problem = f"node {number} {state}: the nodes are {listed(self.node_ids)}"
             raise ConfigError("--id", problem, f"exchange run node --id {self.node_ids[0]}")
+        if kind is ROUTER and self.is_copy:
+            problem = (
+                "a restored copy starts no router. If all venues of this file are test systems, "
+                f"run `exchange recovery set-aside {NO_ROUTER}`"
+            )
+            raise ConfigError("venues", problem)
         if kind is WEB and number in self.web.removed_gateways:
             raise ConfigError("web.removed_gateways", f"has gateway {number}", "[]")
         if not found and self.partitions and kind in (FIX, DROP_COPY) and self.places(kind):

@@ -16,6 +16,8 @@ class Check(NamedTuple):
     """Empty exactly if the check is ok."""
     skipped: bool = False
     """The check does not apply here, or its facts cannot be read; `found` says why."""
+    warns: bool = False
+    """The machine is ok, but `found` names a task for the operator."""
 
 
 class Fault(NamedTuple):

@@ -11,6 +11,7 @@ from replicated_exchange.exchange.doctor import (
     cores,
     disk,
     kernel,
+    keys,
     limits,
     peers,
     ports,
@@ -22,6 +23,7 @@ from replicated_exchange.exchange.doctor.machine import Machine
 GROUPS: Final = {
     "configuration": (configuration.checks, "exposure data"),
     "certificates": (configuration.certificate_checks, "valid expiry"),
+    "keys": (keys.checks, "saved"),
     "versions": (versions.checks, "python libraries sqlite"),
     "postgres": (versions.server_checks, "server"),
     "clock": (clock.checks, "synchronized utc source"),

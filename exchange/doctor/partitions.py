@@ -15,7 +15,7 @@ from replicated_exchange.exchange.relay_status import relay_statuses
 from replicated_exchange.gateway.relay.problems import relay_problems
 
 _OF_PEERS: Final = named(["peers"])
-_OF_THE_MACHINE: Final = named(["versions", "clock"])
+_OF_THE_MACHINE: Final = named(["keys", "versions", "clock"])
 _PROCESSES: Final = "peers.processes"
 
 

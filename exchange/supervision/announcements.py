@@ -60,13 +60,17 @@ def as_sentences(config: Config, event: Event, *, is_detached: bool = False) -> 
             for process in partition.processes(kind)
         )
         steps = [("Check it", command("status"))]
-        if config.processes(WEB):
+        if "unconfirmed" in event:
+            steps.insert(0, ("Confirm the loss", command("recovery confirm-restore")))
+        elif config.processes(WEB):
             account = f" --account {config.accounts[0].account}" if config.accounts else ""
             steps.insert(0, ("Add a trader", command(f"users add ann{account}")))
         steps.append(("Stop it", command("down") if is_detached else "Ctrl-C"))
         late = f" Still starting: {joined(event['not_ready'])}." if event["not_ready"] else ""
         is_whole = len(started) == len(config.partitions)
         subject = "The exchange" if is_whole else f"Partition {config.partition}"
+        if "unconfirmed" in event:
+            late = " It waits for you to confirm a loss of history."
         tell(f"{subject} is ready.{late}")
         for title, value in places:
             tell(f"  {title:<17}{value}")

@@ -10,19 +10,23 @@ from typing import Final
 
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.machine.build import run_module
+from replicated_exchange.cluster.spares import WAITS
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.config.settings import has_https
+from replicated_exchange.exchange.data_files import SPARE_RECORDS
 from replicated_exchange.exchange.http_client import readiness
 from replicated_exchange.exchange.log_reader import LogReader
 from replicated_exchange.exchange.output import say
 from replicated_exchange.exchange.processes import writing_to
 from replicated_exchange.exchange.supervision.announcements import Event, ending
 from replicated_exchange.exchange.supervision.lifecycle import lock_owner
+from replicated_exchange.exchange.traders_status import NAME as TRADERS
 
 LOG_NAME: Final = "up"
 _LOG_BYTES: Final = 1 << 20
 """A longer log is rotated at the next start."""
 _POLL_S: Final = 0.05
+_ASK_S: Final = 0.5
 _PROGRESS_S: Final = 10.0
 _EXIT_UNREACHABLE: Final = 3
 
@@ -36,8 +40,9 @@ class StartFailed(Exception):
 
 
 def start(config: Config, options: Sequence[str], timeout_s: float) -> Event:
-    """Return the event "ready" when all processes are ready, or the event "standby". Raises
-    StartFailed. After a TimeoutError the start continues in the background."""
+    """Return the event "ready" when all processes are ready or wait for the confirmation of a
+    restore, or the event "standby". Raises StartFailed.
+    After a TimeoutError the start continues in the background."""
     path = config.data_dir / "log" / f"{LOG_NAME}.log"
     file = [] if config.source is None else ["--config", str(config.source)]
     with writing_to(path):
@@ -65,7 +70,7 @@ def _until_ready(
     config: Config, child: subprocess.Popen[bytes], log: LogReader, timeout_s: float
 ) -> Event:
     ready: Event = {}
-    started_s = told_s = system.monotonic()
+    started_s = told_s = asked_s = system.monotonic()
     while (code := child.poll()) is None:
         # Of two simultaneous starts, one loses. It must not report the other's events.
         for event in _events(log) if lock_owner(config) == child.pid else ():
@@ -80,11 +85,16 @@ def _until_ready(
                 raise StartFailed(f"{event['process']} {ending(event['code'])}", event["code"])
         if ready and not ready["not_ready"]:
             return ready
+        if ready and system.monotonic() - asked_s > _ASK_S:
+            if _only_confirmation_lacks(config, ready):
+                return ready | {"unconfirmed": True}
+            asked_s = system.monotonic()
         if system.monotonic() - started_s > timeout_s:
             raise TimeoutError
         if ready and system.monotonic() - told_s > _PROGRESS_S:
             told_s = system.monotonic()
-            _explain_wait(config, ready["not_ready"])
+            for name in ready["not_ready"]:
+                say(f"waiting for {name}: {_reason_of(config, name) or 'it is almost ready'}")
         system.sleep(_POLL_S)
     raise StartFailed(f"`exchange up` {ending(code)}", code)
 
@@ -101,9 +111,22 @@ def _events(log: LogReader) -> Iterator[Event]:
             yield event
 
 
-def _explain_wait(config: Config, names: Sequence[str]) -> None:
+def _only_confirmation_lacks(config: Config, ready: Event) -> bool:
+    """The operator confirms after this command, so it must not wait for that. A post-trade spare
+    and the simulated traders may wait for it without saying so."""
+
+    def waits(name: str) -> bool:
+        reason = _reason_of(config, name)
+        is_spare = name.endswith(SPARE_RECORDS) and reason.startswith(WAITS)
+        is_held = "unconfirmed" in ready and (is_spare or name == TRADERS)
+        return is_held or "recovery confirm-restore" in reason
+
+    return all(map(waits, ready["not_ready"]))
+
+
+def _reason_of(config: Config, full_name: str) -> str:
     for partition in config.all_partitions():
         for each in partition.processes():
-            if (name := partition.full_name(each.name)) in names:
-                reason = system.run(readiness(each.http, has_https=has_https(partition, each)))
-                say(f"waiting for {name}: {reason or 'it is almost ready'}")
+            if partition.full_name(each.name) == full_name:
+                return system.run(readiness(each.http, has_https=has_https(partition, each)))
+    return ""

@@ -84,6 +84,23 @@ def supervisor_pid(config: Config) -> int | None:
     return None
 
 
+def supervisor_words(config: Config) -> list[str]:
+    """The command line of the folder's `exchange up`; empty if none can be seen from here."""
+    with contextlib.suppress(OSError):
+        return _arguments(pid) if (pid := supervisor_pid(config)) else []
+    return []
+
+
+def is_started_by_hand(config: Config) -> bool:
+    """Whether the folder has an `exchange up` of this user that belongs neither to a program, nor
+    to systemd, nor to a container."""
+    with contextlib.suppress(OSError):
+        if (pid := supervisor_pid(config) or 0) > 1 and "--supervised" not in _arguments(pid):
+            environment = Path(f"/proc/{pid}/environ").read_bytes().split(b"\0")
+            return {b"SYSTEMD_EXEC_PID=%d" % pid, b"EXCHANGE_STAY=1"}.isdisjoint(environment)
+    return False
+
+
 def chosen_partitions(config: Config, named: int | None) -> list[Config]:
     """The partitions that a command starts, stops or shows: all, or that of --partition."""
     return config.all_partitions() if named is None else [config]

@@ -81,8 +81,10 @@ class PartitionedSupervisor:
     def _joint_ready(self, seconds: float) -> Event:
         """The event of the first partition, with the processes of all."""
         events = dict(sorted(self._ready.items()))
+        is_unconfirmed = any("unconfirmed" in each for each in events.values())
         return events[min(events)] | {
             "seconds": seconds,
+            **({"unconfirmed": True} if is_unconfirmed else {}),
             "not_ready": [name for each in events.values() for name in each["not_ready"]],
             "pids": {name: pid for each in events.values() for name, pid in each["pids"].items()},
             "partitions": [

@@ -19,12 +19,14 @@ from replicated_exchange.cluster.sites import losses
 from replicated_exchange.cluster.tools.admin import Unreachable
 from replicated_exchange.cluster.waits import wait_at_most
 from replicated_exchange.exchange import pairs
+from replicated_exchange.exchange.config.archive import FLUSH_S
 from replicated_exchange.exchange.config.differences import DIFFERS, differences, zone_warning
 from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.file import Config, is_loopback, with_learned
 from replicated_exchange.exchange.config.process_table import (
     FIX,
     NODE,
+    POST_TRADE,
     PROCESSES,
     RELAY,
     WEB,
@@ -82,7 +84,7 @@ class Together:
         self._count = count
         self._open: set[int] = set()
         self._stops: list[asyncio.Event] = []
-        self._steps = [(set[int](), asyncio.Event()) for _ in range(2)]
+        self._steps = [(set[int](), asyncio.Event()) for _ in range(3)]
 
     def new_stop(self) -> asyncio.Event:
         self._stops.append(asyncio.Event())
@@ -451,7 +453,7 @@ class Supervisor:
         if self._has_traders:
             await self._start(TRADERS, traders_line(self._config), None)
             waits.append(TRADERS)
-        self._announce(leader, waits, _seconds_since(started_s))
+        self._announce(leader, waits, _seconds_since(started_s), await self._unconfirmed(leader))
         await self._compare()
         while waits and not await self._stopped_within(LATE_POLL_S):
             late = [*pairs.not_ready(await self._reasons())]
@@ -517,7 +519,14 @@ class Supervisor:
             if held is not None and (sentence := zone_warning(self._config, zone)):
                 self._say(f"warning: {sentence}")
 
-    def _announce(self, leader: int, not_ready: list[str], seconds: float) -> None:
+    async def _unconfirmed(self, leader: int) -> bool:
+        """Whether a loss of history waits for `exchange recovery confirm-restore`."""
+        statuses = await node_statuses({leader: self._config.node_addresses("node_http")[leader]})
+        return bool(statuses.get(leader, {}).get("lost_history", {}).get("unconfirmed"))
+
+    def _announce(
+        self, leader: int, not_ready: list[str], seconds: float, is_unconfirmed: bool
+    ) -> None:
         addresses = self._config.addresses
         shown = [kind.ports[0] for kind in PROCESSES if kind.takes_orders]
         shown += ["operations"] if addresses.operations else []
@@ -527,6 +536,7 @@ class Supervisor:
         facts = {
             "leader": leader,
             "not_ready": not_ready,
+            **({"unconfirmed": True} if is_unconfirmed else {}),
             **{key: [str(each) for each in getattr(addresses, key)] for key in shown},
             "marketdata": str(addresses.marketdata_http[0]),
             "nodes": {node.name: str(node.http) for node in self._config.processes(NODE)},
@@ -547,8 +557,12 @@ class Supervisor:
             await self._end(TRADERS)  # they cancel their orders
         await pass_step(0)  # the traders use all partitions
         nodes = set(filter(is_node_name, self._children))
-        await asyncio.gather(*(self._end(name) for name in self._children if name not in nodes))
+        records = [name for name in self._children if name.startswith(POST_TRADE.name)]
+        gateways = [name for name in self._children if name not in (*nodes, *records)]
+        await asyncio.gather(*map(self._end, gateways))
         await pass_step(1)  # so do the common gateways
+        await asyncio.gather(*map(self._end, records))  # the archive gets the last orders
+        await pass_step(2)  # home's post-trade process reads all partitions
         await asyncio.gather(*(self._end(name) for name in self._children if name in nodes))
         await asyncio.gather(*self._watchers.values(), return_exceptions=True)
 
@@ -558,7 +572,8 @@ class Supervisor:
             child.terminate()
         with contextlib.suppress(TimeoutError):
             drain_s = self._config.web.drain_s if name.startswith(WEB.name) else 0
-            await asyncio.wait_for(child.wait(), STOP_TIMEOUT_S + drain_s)
+            flush_s = FLUSH_S if name.startswith(POST_TRADE.name) else 0
+            await asyncio.wait_for(child.wait(), STOP_TIMEOUT_S + drain_s + flush_s)
         if child.returncode is None:
             self._say(f"{name}: still running after SIGTERM; sending SIGKILL")
             child.kill()

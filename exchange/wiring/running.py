@@ -57,6 +57,7 @@ from replicated_exchange.exchange.machine_clock import guarding_process
 from replicated_exchange.exchange.node_queries import configuration
 from replicated_exchange.exchange.nodes import Nodes
 from replicated_exchange.exchange.partition_remedies import with_partition
+from replicated_exchange.exchange.wiring.races import first_of
 from replicated_exchange.exchange.wiring.services import Factory
 from replicated_exchange.oms.state.replicated_configuration import named_accounts, outline
 from replicated_exchange.oms.version import RULES_VERSION
@@ -297,6 +298,9 @@ async def _serve_once(config: Config, process: Process, make: Factory, stop: asy
             write_file(mark, b"%d\n" % os.getpid(), is_synced=False)
         except OSError as error:
             raise CannotStart(str(error)) from error
+        has_archive = process.kind is POST_TRADE and config.archive.is_configured
+        if has_archive and system.owns_process():
+            return await _run_until_flushed(config, process, service, stop)
         return await _finishes_before(service.run(), stop)
     finally:
         logger.info("stopping")
@@ -304,6 +308,21 @@ async def _serve_once(config: Config, process: Process, make: Factory, stop: asy
         await service.close()
         if system.owns_process():
             gc.unfreeze()  # so that a recreated service frees the old one
+
+
+async def _run_until_flushed(
+    config: Config, process: Process, service: Any, stop: asyncio.Event
+) -> bool:
+    """The service continues after the signal until the archive has all events."""
+    from replicated_exchange.exchange.records.archive_flush import flush_briefly
+
+    async def flush() -> None:
+        await stop.wait()
+        if cause := await flush_briefly(config, process):
+            logger.warning("the archive was not flushed before the stop: %s", cause)
+
+    await first_of(service.run(), flush())
+    return not stop.is_set()
 
 
 async def _finishes_before(work: Awaitable[None], stop: asyncio.Event) -> bool:

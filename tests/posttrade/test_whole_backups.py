@@ -240,7 +240,7 @@ async def test_the_store_of_a_backup_mends_a_ledger_that_lacks_its_start(tmp_pat
         words = ("restore", tmp_path / "backup", "--process", "store", "--yes")
         assert "posttrade: still running" in await venue.typed(*words, code=1)
         await venue.exchange.terminate("posttrade")
-        assert "would set it aside, and use the backup's" in await venue.typed(*words)
+        assert "sets it aside, and uses the backup's" in await venue.typed(*words)
         await venue.exchange.start_only("posttrade")
         assert [each["quantity"] for each in (await venue.views())["clearing fails"]] == [-40]
         assert len(list(venue.data.glob("aside/*/store/store.db"))) == 1

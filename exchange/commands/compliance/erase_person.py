@@ -189,6 +189,7 @@ def _erase(config: Config, search: Search, paths: Sequence[Path]) -> None:
             files.erase_in(path, [erasure], search.identities)
     for account in search.records:
         erase_record(config, account)
+    files.warn_of_saved_keys(config)
 
 
 def _in_nodes_and_records(search: Search) -> Iterator[dict[str, str]]:

@@ -254,12 +254,14 @@ def erase(config: Config, account: str, yes: bool) -> None:
     Users, mail addresses and short codes stay: `exchange compliance erase-person` erases them too.
     """
     from replicated_exchange.exchange.commands.compliance.retention_checks import owner_must_stay
+    from replicated_exchange.exchange.erasure import warn_of_saved_keys
 
     facts = ask(config, catalog.KYC_OF, account) if account.isascii() else None
     if facts is not None and (reasons := owner_must_stay(config, facts)):
         raise Failed(f"nothing was erased: {'; '.join(reasons)}")
     confirm(yes, f"Erase the KYC record of {account} for good?", "nothing was erased")
     erase_record(config, account)
+    warn_of_saved_keys(config)
     report(
         {"erased": account},
         f"the KYC record of {account} is erased, and no backup of it can be read",

@@ -1,17 +1,14 @@
-"""backup, backup-key, restore, reset: copy a whole exchange, recreate it, and start again."""
+"""backup, backup-key, reset: copy a whole exchange, and start again."""
 
 from __future__ import annotations
 
-from contextlib import ExitStack
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Any, Final
 
 import click
 
 from replicated_exchange.cluster.machine import priority, system
 from replicated_exchange.exchange import streams
-from replicated_exchange.exchange.backups.destinations import announce_takeover
-from replicated_exchange.exchange.backups.undone import undone_facts, undone_warning, warnings_of
 from replicated_exchange.exchange.commands import options
 from replicated_exchange.exchange.commands.options import (
     PATH,
@@ -26,20 +23,11 @@ from replicated_exchange.exchange.commands.partition_turns import (
     facts_of_each,
     home_last,
 )
-from replicated_exchange.exchange.commands.recovery.point_in_time import (
-    Source,
-    Wish,
-    recovery_options,
-    source_of,
-    wish_of,
-)
 from replicated_exchange.exchange.config.file import Config
-from replicated_exchange.exchange.config.process_table import NODE
-from replicated_exchange.exchange.output import first_lines, joined, report, say, wants_json, warn
+from replicated_exchange.exchange.output import first_lines, joined, report, say, wants_json
 
 if TYPE_CHECKING:
     from replicated_exchange.exchange.backups.encryption import Keys
-    from replicated_exchange.exchange.backups.manifest import Manifest
 
 EXISTING: Final = click.Path(path_type=Path, exists=True)
 key_option = click.option(
@@ -159,245 +147,6 @@ def backup_key(path: Path) -> None:
         public = make_keys(path)
     text = f"created {path} (secret: for verify and restore) and {public} (public: for backup)"
     report({"secret_key": str(path), "public_key": str(public)}, text)
-
-
-@options.config_verb(cli, "restore", "exchange restore /backups/2026-10-01")
-@click.argument("backup", metavar="DIR", type=EXISTING)
-@click.option(
-    "--node",
-    type=int,
-    multiple=True,
-    help="Restore only this node; repeatable.  [default: all nodes of this site]",
-)
-@click.option(
-    "--gateways/--no-gateways",
-    default=True,
-    show_default=True,
-    help="Also restore gateways, market data and the post-trade process.",
-)
-@click.option(
-    "--process",
-    multiple=True,
-    metavar="NAME",
-    help="Restore only this process, such as gateway-web-1 or posttrade; repeatable.",
-)
-@key_option
-@recovery_options
-@click.option(
-    "--as-copy",
-    is_flag=True,
-    help="Create another exchange, with the cluster.id and feed_session of exchange.toml.",
-)
-@click.option(
-    "--force",
-    is_flag=True,
-    help="Restore even if the witness reports that the exchange is running.",
-)
-@options.yes_option
-def restore_backup(
-    config: Config,
-    backup: Path,
-    node: tuple[int, ...],
-    gateways: bool,
-    process: tuple[str, ...],
-    key: Path | None,
-    as_copy: bool,
-    force: bool,
-    yes: bool,
-    **moment: Any,
-) -> None:
-    """Restore an exchange from a backup.
-
-    DIR is a backup. Stop every process, and set the old folders aside with
-    `exchange reset --for-restore`: nothing is overwritten. Everything after the backup is lost,
-    also revocations, kill switches and lowered limits. exchange.toml sets the number of nodes,
-    which may differ from the backup's. Read "Restore a backup" in docs/operate/runbooks.md first.
-
-    With --time or --at, the archived commands continue the backup up to that moment, and only what
-    follows it is lost. `--time latest` is the end of the archive.
-    """
-    from replicated_exchange.exchange.backups.containers import as_folder
-    from replicated_exchange.exchange.backups.manifest import BackupError
-    from replicated_exchange.exchange.backups.partitions import backups_for, restoring_together
-    from replicated_exchange.exchange.backups.process_folders import warn_without_ledger
-
-    moments = {f"--{name.replace('_', '-')}": value for name, value in moment.items()}
-    check_one_partition(config, {"--node": node, "--process": process, **moments})
-    check_nodes(config.as_written(), "--node", *node)
-    if process and (node or not gateways):
-        raise click.UsageError("--process excludes --node and --no-gateways: run two commands")
-    wish = wish_of(moment, has_nodes=not process)
-    order = _Order(backup, sorted(set(node)), gateways, key, wish, as_copy, force)
-    with reraised(BackupError, Failed), ExitStack() as stack:
-        root = stack.enter_context(as_folder(backup, keys_in(key), config.data_dir))
-        chosen = backups_for(home_last(config), root)
-        for own, folder, manifest in chosen:
-            if manifest.is_partial:
-                raise BackupError(
-                    f"{backup}: a partial backup. Restore the backup that has included it, with "
-                    f"--process {next(iter(manifest.processes), 'NAME')}"
-                )
-            warn_without_ledger(own, manifest)
-            if process:
-                _restore_processes(own, folder, manifest, sorted(set(process)), as_copy, yes)
-                return
-        restores = [_Restore(*each, order) for each in chosen]
-        questions = [each.announce(stack) for each in restores]
-        confirm(yes, f"Create {', and '.join(questions)}?", "nothing was created")
-        with restoring_together([own for own, _, _ in chosen]):
-            done = {each.config.partition: each.carry_out() for each in restores}
-    facts = facts_of_each(config, {number: facts for number, (facts, _) in done.items()})
-    lines = [line for _, own_lines in done.values() for line in own_lines]
-    report(facts, *lines)
-
-
-class _Order(NamedTuple):
-    """The options of a restore with nodes."""
-
-    backup: Path
-    nodes: list[int]
-    has_gateways: bool
-    key: Path | None
-    wish: Wish | None
-    as_copy: bool
-    force: bool
-
-
-class _Restore:
-    """The restore of one partition. The constructor checks it. All methods raise BackupError."""
-
-    def __init__(self, running: Config, folder: Path, manifest: Manifest, order: _Order) -> None:
-        from replicated_exchange.exchange.backups.manifest import BackupError
-        from replicated_exchange.exchange.backups.process_folders import restored_folders
-        from replicated_exchange.exchange.backups.restore import (
-            check_files,
-            check_target,
-            restored_identity,
-        )
-        from replicated_exchange.exchange.records.outside_records import archive_owner
-
-        self.config = config = running.as_written()  # the file names the restored nodes
-        self._order, as_copy = order, order.as_copy
-        self._nodes = order.nodes or [
-            one.number for one in config.local_processes() if one.kind is NODE
-        ]
-        self._identity = restored_identity(config, manifest, as_copy=as_copy)
-        if as_copy and archive_owner(config) == manifest.exchange_id:
-            raise BackupError(
-                f"--as-copy: {config.archive.s3 or config.archive.folder} is the archive of the "
-                "real exchange. Give the copy an empty location in [archive]. To recover from the "
-                "real archive, name it with --archive"
-            )
-        check_target(running, self._nodes, with_gateways=order.has_gateways)
-        check_files(folder, manifest)
-        self._gateways = (
-            restored_folders(config, manifest, as_copy=as_copy) if order.has_gateways else []
-        )
-        self._names = [*(f"node-{each}" for each in self._nodes), *self._gateways]
-        self._source = Source(folder, manifest, "", [], [], {})
-        self._facts: dict[str, Any] = {}
-
-    def announce(self, stack: ExitStack) -> str:
-        """Print what is lost, and return what would be created. `stack` keeps a later moment."""
-        from replicated_exchange.exchange.erasure import restore_warnings
-
-        config, order, (folder, manifest, *_) = self.config, self._order, self._source
-        self._source = source = stack.enter_context(
-            source_of(config, folder, manifest, order.wish, order.key, self._nodes)
-        )
-        undone = source.since, "Restore a backup", self._names, config.partition
-        described = manifest.describe(config.trading_day.time_zone)
-        lines = f"{order.backup}: {described}.", *source.before, undone_warning(*undone)
-        streams.echo("\n".join(lines), err=wants_json())
-        manifest, has_persons = source.manifest, not (order.as_copy or config.partition)
-        erasures = restore_warnings(config, manifest.event_time) if has_persons else []
-        for line in erasures:
-            warn(line)
-        outside = announce_takeover(config, as_copy=order.as_copy)
-        self._facts = outside | {"erasures": erasures} | undone_facts(*undone)
-        if not order.as_copy:
-            _announce_loss(config, manifest, reads_archive=order.wish is None, force=order.force)
-        for path, text in manifest.lacks() if order.has_gateways else ():
-            say(f"{config.full_name(path)} {text}")
-        return f"{joined(self._names)} of exchange {self._identity.cluster_id} in {config.data_dir}"
-
-    def carry_out(self) -> tuple[dict[str, Any], list[str]]:
-        """Create the folders, and return the facts and the lines of the result."""
-        from replicated_exchange.exchange.backups.restore import restore
-
-        config, identity, source = self.config, self._identity, self._source
-        term = restore(config, *source[:2], identity, self._nodes, self._gateways)
-        made = {"made": self._names, "term": term, "exchange_id": identity.cluster_id}
-        done = config.labelled(f"created {joined(self._names)}, starting in term {term}")
-        facts = source.manifest.facts() | made | source.facts | self._facts
-        return facts, [done, *source.after, *_steps_of_sites(config)]
-
-
-def _steps_of_sites(config: Config) -> list[str]:
-    """The site of node 1 is active in a restored log wherever it is restored. Otherwise a restore
-    at each site would make both active."""
-    here, first = config.sites.here, config.node_sites.get(1)
-    if here in ("", first):
-        return []
-    return [
-        f"Site {first} is the active one in a restored log. To trade at site {here}, reset site "
-        f"{first} and the witness, start the witness and these nodes, and run "
-        "`exchange site promote --halt` here"
-    ]
-
-
-def _announce_loss(config: Config, manifest: Manifest, *, reads_archive: bool, force: bool) -> None:
-    from replicated_exchange.exchange.backups.later_history import lost_by_restore, told_by_witness
-    from replicated_exchange.exchange.records.archive_location import open_archive
-
-    told, is_running = told_by_witness(config, manifest.exchange_id, manifest.event_seq)
-    lost = lost_by_restore(
-        config, manifest, lambda: open_archive(config) if reads_archive else None
-    )
-    for line in (*lost, *told):
-        streams.echo(line, err=wants_json())
-    if is_running and not force:
-        raise Failed(
-            "nothing was created: the exchange is still running elsewhere, and two copies of "
-            "it would trade. Stop it, or use --as-copy for a rehearsal. If it cannot be "
-            "stopped, repeat with --force"
-        )
-
-
-def _restore_processes(
-    config: Config, folder: Path, manifest: Manifest, names: list[str], as_copy: bool, yes: bool
-) -> None:
-    from replicated_exchange.exchange.backups.process_folders import (
-        check_processes,
-        folders_of_processes,
-        follows_the_log,
-        restore_processes,
-        sources,
-    )
-    from replicated_exchange.exchange.backups.restore import (
-        check_files,
-        restored_identity,
-        running_processes,
-    )
-
-    exchange_id = restored_identity(config, manifest, as_copy=as_copy).cluster_id
-    names = folders_of_processes(config, manifest, names, as_copy=as_copy)
-    check_processes(config, manifest, names, as_copy=as_copy)
-    check_files(folder, manifest)
-    for path, text in manifest.lacks(names):
-        say(f"{path} {text}")
-    fix = (name for name in names if name.startswith(("gateway-fix", "gateway-drop-copy")))
-    if not all(follows_the_log(manifest, sources(config, manifest)[name]) for name in fix):
-        say("FIX clients that were connected since the backup must log on with 141=Y")
-    for warning in warnings_of(names):
-        say(warning)
-    is_repair = bool(running_processes(config))
-    outside = {} if is_repair else announce_takeover(config, as_copy=as_copy)
-    question = f"Create {joined(names)} in {config.data_dir}, as of event {manifest.event_seq}?"
-    confirm(yes, question, "nothing was created")
-    restore_processes(config, folder, manifest, exchange_id, names, is_repair=is_repair)
-    made = {"made": names, "exchange_id": exchange_id} | outside
-    report(manifest.facts() | made, f"created {joined(names)}, as of event {manifest.event_seq}")
 
 
 @options.config_verb(cli, "reset", "exchange reset")

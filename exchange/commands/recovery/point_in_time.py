@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from replicated_exchange.exchange.backups.recovery import Recovered
     from replicated_exchange.posttrade.archive.history import Span
 
-_LATEST: Final = "latest"
+LATEST: Final = "latest"
 _NOT_IN_COMMANDS: Final = (
     "NOT in the archive: FIX sequence numbers (clients log on with 141=Y), webhooks, mail "
     "addresses, price alerts, personal data, short codes, and notes on alerts and breaks. In the "
@@ -45,6 +45,7 @@ class Source(NamedTuple):
     folder: Path
     manifest: Manifest
     since: str
+    lost: str
     before: list[str]
     after: list[str]
     facts: dict[str, Any]
@@ -113,8 +114,7 @@ def source_of(
     """Yield a verified backup as it is, or continued as far as wished. `key` is that of --key, and
     `nodes` are restored here. Raises BackupError."""
     if wish is None:
-        lost = "LOST, even if acknowledged: everything after this event."
-        yield Source(backup, manifest, "the backup", [lost], [], {})
+        yield Source(backup, manifest, "the backup", _lost(config, manifest), [], [], {})
         return
     from replicated_exchange.exchange.backups.archived_moments import ArchivedMoments
     from replicated_exchange.exchange.backups.manifest import BackupError
@@ -125,7 +125,7 @@ def source_of(
         with opened(config, wish.archive or "", _archive_key(config, wish, key)) as archive:
             moments = ArchivedMoments(archive, manifest.exchange_id)
             moment = _moment(moments, wish, manifest)
-            if wish.time == _LATEST and len(nodes) < len(config.node_ids):
+            if wish.time == LATEST and len(nodes) < len(config.node_ids):
                 fixed = f"--at {moment.last_event}"
                 raise BackupError(
                     "--time latest can change between two machines, and all nodes must return to "
@@ -145,6 +145,13 @@ def source_of(
         yield source
 
 
+def _lost(config: Config, manifest: Manifest) -> str:
+    from replicated_exchange.exchange.backups.manifest import in_zone
+
+    when = in_zone(manifest.event_time, config.trading_day.time_zone)
+    return f"LOST, even if acknowledged: everything after event {manifest.event_seq} of {when}."
+
+
 def _archive_key(config: Config, wish: Wish, key: Path | None) -> Path | None:
     from replicated_exchange.exchange.backups.encryption import read_keys
 
@@ -157,7 +164,7 @@ def _moment(moments: ArchivedMoments, wish: Wish, backup: Manifest) -> Span:
     from replicated_exchange.exchange.backups.manifest import BackupError, in_zone
     from replicated_exchange.exchange.commands.records.archive import moment_ns
 
-    if wish.time == _LATEST:
+    if wish.time == LATEST:
         return moments.latest()
     zone = moments.zone
     if wish.time is None:
@@ -211,7 +218,7 @@ def _described(config: Config, result: Recovered, moments: ArchivedMoments) -> S
         later = f"The archive has {counted(changes.lost_events, 'such event')}, until {until}."
     elif moments.unreadable and moments.unreadable[-1] > moments.segments[-1].number:
         later = "The archive has later segments, which cannot be read."
-    before.append(f"LOST, even if acknowledged: everything after this event. {later}")
+    lost = f"{_lost(config, manifest)} {later}"
     if changes.returning_events:
         some = counted(changes.returning_events, "event")
         before.append(f"BACK: {some} that an earlier restore or rescue had lost.")
@@ -246,4 +253,4 @@ def _described(config: Config, result: Recovered, moments: ArchivedMoments) -> S
         "has_long_work": result.has_long_work,
         "lost_secrets": [each._asdict() for each in secrets],
     }
-    return Source(result.folder, manifest, "this moment", before, after, {"recovery": facts})
+    return Source(result.folder, manifest, "this moment", lost, before, after, {"recovery": facts})

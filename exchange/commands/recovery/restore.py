@@ -1,0 +1,119 @@
+"""restore: checks a backup, shows what is lost, asks once, and recreates the exchange."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Any
+
+import click
+
+from replicated_exchange.exchange import streams
+from replicated_exchange.exchange.commands import options
+from replicated_exchange.exchange.commands.options import Failed, check_nodes, cli, reraised
+from replicated_exchange.exchange.commands.partition_turns import check_one_partition
+from replicated_exchange.exchange.commands.recovery.backup import EXISTING, key_option, keys_in
+from replicated_exchange.exchange.commands.recovery.point_in_time import recovery_options, wish_of
+from replicated_exchange.exchange.config.file import Config
+
+
+@options.config_verb(cli, "restore", "exchange restore /backups/2026-10-01")
+@click.argument("backup", metavar="DIR", type=EXISTING)
+@click.option(
+    "--node",
+    type=int,
+    multiple=True,
+    help="Restore only this node; repeatable.  [default: all nodes of this site]",
+)
+@click.option(
+    "--gateways/--no-gateways",
+    default=True,
+    show_default=True,
+    help="Also restore gateways, market data and the post-trade process.",
+)
+@click.option(
+    "--process",
+    multiple=True,
+    metavar="NAME",
+    help="Restore only this process, such as gateway-web-1 or posttrade; repeatable.",
+)
+@key_option
+@recovery_options
+@click.option(
+    "--as-copy",
+    is_flag=True,
+    help="Create another exchange, with the cluster.id and feed_session of exchange.toml.",
+)
+@click.option(
+    "--force",
+    is_flag=True,
+    help="Restore even if the witness reports that the exchange is running.",
+)
+@click.option(
+    "--replace",
+    is_flag=True,
+    help="Stop the exchange, and set its data aside. Implied on a terminal without --yes.",
+)
+@click.option(
+    "--start/--no-start",
+    default=None,
+    help="Run `exchange up --detach` afterwards.  [default: if it replaces an exchange that has "
+    "one machine]",
+)
+@options.yes_option
+def restore_backup(
+    config: Config,
+    backup: Path,
+    node: tuple[int, ...],
+    gateways: bool,
+    process: tuple[str, ...],
+    key: Path | None,
+    as_copy: bool,
+    force: bool,
+    replace: bool,
+    start: bool | None,
+    yes: bool,
+    **moment: Any,
+) -> None:
+    """Restore an exchange from a backup.
+
+    DIR is a backup. The command checks it, shows what is lost, and asks once. It then stops the
+    exchange, moves its folders below DATA/aside, creates new ones, and starts it. The market stays
+    halted, and nothing is paid out, until `exchange recovery confirm-restore`.
+
+    A script needs --replace for that: with --yes alone, the command only fills an empty data
+    folder. See "Restore a backup" in docs/operate/runbooks.md.
+
+    With --time or --at, the archived commands continue the backup up to that moment, and only what
+    follows it is lost. `--time latest` is the end of the archive.
+    """
+    from replicated_exchange.exchange.backups.containers import as_folder
+    from replicated_exchange.exchange.backups.manifest import BackupError
+    from replicated_exchange.exchange.commands.recovery.restore_steps import Request, restore_from
+
+    moments = {f"--{name.replace('_', '-')}": value for name, value in moment.items()}
+    check_one_partition(config, {"--node": node, "--process": process, **moments})
+    check_nodes(config.as_written(), "--node", *node)
+    if process and (node or not gateways):
+        raise click.UsageError("--process excludes --node and --no-gateways: run two commands")
+    is_whole = gateways and not (node or process)
+    if (replace or start) and not is_whole:
+        raise click.UsageError(
+            "--replace and --start concern all processes, so they exclude --node, --no-gateways "
+            "and --process. `exchange reset --for-restore` sets the data of this machine aside"
+        )
+    request = Request(
+        backup=backup,
+        nodes=sorted(set(node)),
+        has_gateways=gateways,
+        processes=sorted(set(process)),
+        key=key,
+        wish=wish_of(moment, has_nodes=not process),
+        as_copy=as_copy,
+        force=force,
+        replace=replace,
+        may_offer=is_whole and not yes and streams.stdin().isatty(),
+        start=start,
+        yes=yes,
+    )
+    with reraised(BackupError, Failed), as_folder(backup, keys_in(key), config.data_dir) as root:
+        restore_from(config, root, request)

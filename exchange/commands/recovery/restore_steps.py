@@ -1,0 +1,311 @@
+"""The steps of `exchange restore`. Everything that can refuse comes before the question."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from contextlib import ExitStack, suppress
+from pathlib import Path
+from typing import Any, Final, NamedTuple
+
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.exchange import streams
+from replicated_exchange.exchange.backups import replacing
+from replicated_exchange.exchange.backups.copies import check_copy, marking_copy
+from replicated_exchange.exchange.backups.destinations import announce_takeover, takeover_of
+from replicated_exchange.exchange.backups.later_history import lost_by_restore, told_by_witness
+from replicated_exchange.exchange.backups.manifest import BackupError, Manifest, load_state
+from replicated_exchange.exchange.backups.partitions import backups_for, restoring_together
+from replicated_exchange.exchange.backups.process_folders import (
+    check_processes,
+    folders_of_processes,
+    follows_the_log,
+    ledger_warnings,
+    restore_processes,
+    restored_folders,
+    sources,
+)
+from replicated_exchange.exchange.backups.restore import (
+    bytes_needed,
+    check_files,
+    obstacle_in,
+    restore,
+    restored_identity,
+    running_processes,
+)
+from replicated_exchange.exchange.backups.undone import undone_facts, undone_warning, warnings_of
+from replicated_exchange.exchange.commands.down import stop_exchange
+from replicated_exchange.exchange.commands.options import ExitWith, Failed, confirm, named_partition
+from replicated_exchange.exchange.commands.partition_turns import facts_of_each, home_last
+from replicated_exchange.exchange.commands.recovery.point_in_time import LATEST, Wish, source_of
+from replicated_exchange.exchange.commands.run import start_restored
+from replicated_exchange.exchange.config.errors import ConfigError
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.config.process_table import NODE
+from replicated_exchange.exchange.erasure import restore_warnings
+from replicated_exchange.exchange.output import (
+    config_words,
+    joined,
+    program,
+    report,
+    say,
+    tell,
+    wants_json,
+)
+from replicated_exchange.exchange.records.archive_flush import flush_briefly
+from replicated_exchange.exchange.records.archive_location import open_archive
+from replicated_exchange.exchange.supervision import lifecycle
+
+_STOP_S: Final = 60
+
+
+class Request(NamedTuple):
+    """The options of the command."""
+
+    backup: Path
+    nodes: list[int]
+    has_gateways: bool
+    processes: list[str]
+    key: Path | None
+    wish: Wish | None
+    as_copy: bool
+    force: bool
+    replace: bool
+    may_offer: bool
+    """A person answers the question, so it may include the replacement of an exchange."""
+    start: bool | None
+    yes: bool
+
+
+def restore_from(config: Config, root: Path, request: Request) -> None:
+    """`root` is the backup as a folder. Raises BackupError and ExitWith."""
+    chosen = backups_for(home_last(config), root)
+    for own, folder, manifest in chosen:
+        if manifest.is_partial:
+            raise BackupError(
+                f"{request.backup}: a partial backup. Restore the backup that has included it, "
+                f"with --process {next(iter(manifest.processes), 'NAME')}"
+            )
+        if request.processes:
+            _restore_processes(own, folder, manifest, request)
+            return
+    with ExitStack() as stack:
+        _restore_all(config, [_Restore(*each, request, stack) for each in chosen], request)
+
+
+def _restore_all(config: Config, restores: Sequence[_Restore], request: Request) -> None:
+    partitions = [each.present for each in restores]
+    replaces = request.replace or any(each.is_occupied for each in restores)
+    is_running = any(each.is_running for each in restores)
+    starts = request.start
+    if starts is None:
+        starts = replaces and system.owns_process() and replacing.has_one_machine(partitions)
+    if starts and not system.owns_process():
+        raise Failed("--start: an embedded exchange is started by its program. Leave it out")
+    if replaces:
+        replacing.check_room(config, sum(each.size() for each in restores))
+    _announce(restores)
+    whose = "" if named_partition() is None else f"partition {config.partition} of "
+    subject = f"{whose}exchange {restores[-1].identity.cluster_id} in {config.data_dir}"
+    question = f"Restore {subject}"
+    if is_running:
+        question = f"STOP {subject}, set its data aside, and restore it"
+    elif replaces:
+        question = f"Set the data of {subject} aside, and restore it"
+    confirm(request.yes, f"{question}{', then start it' * starts}?", "nothing was created")
+
+    restarts = any("--restart" in lifecycle.supervisor_words(each) for each in partitions)
+    if replaces:
+        stop_exchange(config, partitions, _STOP_S)
+        for each in restores:
+            each.after_stop()
+    with (
+        marking_copy(config, is_copy=request.as_copy),
+        restoring_together(partitions, replaces=replaces),
+    ):
+        done = {each.config.partition: each.carry_out(replaces) for each in restores}
+    if not wants_json():  # before the start, which may fail
+        for line in (line for _, lines in done.values() for line in lines):
+            tell(line)
+    if starts:
+        try:
+            start_restored(config.as_written(), restarts=restarts)
+        except ExitWith as error:
+            problem = f"the restore is complete, so continue with `exchange up`, but {error}"
+            raise ExitWith(error.code, problem) from error
+    facts = facts_of_each(config, {number: facts for number, (facts, _) in done.items()})
+    report({**facts, "started": starts}, _next_step(config, has_started=starts))
+
+
+def _announce(restores: Sequence[_Restore]) -> None:
+    """The losses of all partitions come first. Raises ExitWith if the exchange runs elsewhere."""
+    losses = [line for each in reversed(restores) for line in each.losses()]
+    details = dict.fromkeys(line for each in reversed(restores) for line in each.details())
+    streams.echo("\n".join([*losses, *details]), err=wants_json())
+    for line in dict.fromkeys(line for each in restores for line in each.notes):
+        say(line)
+    if any(each.needs_force for each in restores):
+        raise Failed(
+            "nothing was created: the exchange is still running elsewhere, and two copies of "
+            "it would trade. Stop it, or use --as-copy for a rehearsal. If it cannot be "
+            "stopped, repeat with --force"
+        )
+
+
+def _next_step(config: Config, *, has_started: bool) -> str:
+    confirming = f"`{program()} recovery confirm-restore{config_words(config)}`"
+    held = f"stays halted, and pays nothing out, until you run {confirming}"
+    if has_started:
+        return f"It runs now, but {held}"
+    only = "" if named_partition() is None else f" --partition {config.partition}"
+    return f"Start it, as with `{program()} up --detach{only}{config_words(config)}`. It {held}"
+
+
+class _Restore:
+    """The restore of one partition. The constructor checks it, and `stack` keeps the folder of a
+    later moment. All methods raise BackupError."""
+
+    def __init__(
+        self, present: Config, folder: Path, manifest: Manifest, request: Request, stack: ExitStack
+    ) -> None:
+        self.present = present
+        self.config = config = present.as_written()  # the file names the restored nodes
+        self._request, self._backup = request, (folder, manifest)
+        self._scratch = stack.enter_context(ExitStack())
+        self._nodes = request.nodes or [
+            one.number for one in config.local_processes() if one.kind is NODE
+        ]
+        self.identity = restored_identity(config, manifest, as_copy=request.as_copy)
+        if request.as_copy:
+            is_whole = request.has_gateways and not request.nodes
+            check_copy(config, folder, manifest, is_whole=is_whole)
+        running = running_processes(present)
+        obstacle = obstacle_in(present, running, self._nodes, with_gateways=request.has_gateways)
+        self.is_running, self.is_occupied = bool(running), bool(obstacle)
+        if obstacle and not (request.replace or request.may_offer):
+            raise BackupError(obstacle)
+        if obstacle:
+            replacing.check_can_replace(present, running, self.identity.cluster_id)
+        check_files(folder, manifest)
+        self.notes = ledger_warnings(config, manifest)
+        self._gateways = self._folders(self.notes, after_reset=self.is_occupied or request.replace)
+        for path, text in manifest.lacks() if request.has_gateways else ():
+            self.notes.append(f"{config.full_name(path)} {text}")
+        if running and request.wish:  # the moment may be in the segment that is not yet written
+            with suppress(ConfigError):
+                system.run(flush_briefly(present))
+        self._find_source()
+        if obstacle:
+            load_state(*self._source[:2])
+        self.needs_force = False
+        self._facts: dict[str, Any] = {}
+
+    def _folders(self, notes: list[str], *, after_reset: bool) -> list[str]:
+        if not self._request.has_gateways:
+            return []
+        manifest, as_copy = self._backup[1], self._request.as_copy
+        return restored_folders(
+            self.config, manifest, notes.append, as_copy=as_copy, after_reset=after_reset
+        )
+
+    def _find_source(self) -> None:
+        request = self._request
+        self._scratch.close()
+        self._source = self._scratch.enter_context(
+            source_of(self.config, *self._backup, request.wish, request.key, self._nodes)
+        )
+
+    def _names(self) -> list[str]:
+        return [*(f"node-{each}" for each in self._nodes), *self._gateways]
+
+    def size(self) -> int:
+        return bytes_needed(self.config, self._source.manifest, self._nodes, self._gateways)
+
+    def losses(self) -> list[str]:
+        config, request, manifest = self.config, self._request, self._source.manifest
+        lines = [config.labelled(self._source.lost)]
+        if request.as_copy:
+            return lines
+        lines += lost_by_restore(
+            config,
+            manifest,
+            lambda: None if request.wish else open_archive(config),
+            is_running=self.is_running,
+        )
+        told, has_lease = told_by_witness(config, manifest.exchange_id, manifest.event_seq)
+        self.needs_force = has_lease and not request.force
+        return [*lines, *told]
+
+    def details(self) -> list[str]:
+        config, request, source = self.config, self._request, self._source
+        undone = source.since, "Restore a backup", self._names(), config.partition
+        has_persons = not (request.as_copy or config.partition)
+        erasures = restore_warnings(config, source.manifest.event_time) if has_persons else []
+        self.notes += (f"warning: {line}" for line in erasures)
+        outside, taken = takeover_of(config, as_copy=request.as_copy)
+        self._facts |= outside | {"erasures": erasures} | undone_facts(*undone)
+        described = self._backup[1].describe(config.trading_day.time_zone)
+        lines = [] if request.as_copy else undone_warning(*undone).splitlines()
+        return [*lines, f"{request.backup}: {described}.", *source.before, *taken]
+
+    def after_stop(self) -> None:
+        """The archive and PostgreSQL have got further events since the checks."""
+        try:
+            if names := joined(map(self.config.full_name, running_processes(self.present))):
+                raise BackupError(f"{names}: started again by another program. Stop it there")
+            self._gateways = self._folders([], after_reset=True)
+            if self.is_running and self._request.wish and self._request.wish.time == LATEST:
+                self._find_source()
+        except (BackupError, ExitWith) as error:
+            state = "The exchange was stopped, but nothing was moved: `exchange up` starts it"
+            raise BackupError(f"{error}. {state}") from error
+
+    def carry_out(self, replaces: bool) -> tuple[dict[str, Any], list[str]]:
+        """Create the folders, and return the facts and the lines of the result."""
+        config, identity, source, names = self.config, self.identity, self._source, self._names()
+        aside = replacing.set_data_aside(config, names) if replaces else None
+        if aside:
+            say(config.labelled(f"moved the old data to {aside}"))
+        term = restore(config, *source[:2], identity, self._nodes, self._gateways)
+        made = {"made": names, "term": term, "exchange_id": identity.cluster_id, "aside": aside}
+        done = config.labelled(f"created {joined(names)}, as of event {source.manifest.event_seq}")
+        facts = source.manifest.facts() | made | source.facts | self._facts
+        return facts, [done, *source.after, *_steps_of_sites(config)]
+
+
+def _steps_of_sites(config: Config) -> list[str]:
+    """The site of node 1 is active in a restored log wherever it is restored. Otherwise a restore
+    at each site would make both active."""
+    here, first = config.sites.here, config.node_sites.get(1)
+    if here in ("", first):
+        return []
+    return [
+        f"Site {first} is the active one in a restored log. To trade at site {here}, reset site "
+        f"{first} and the witness, start the witness and these nodes, and run "
+        "`exchange site promote --halt` here"
+    ]
+
+
+def _restore_processes(config: Config, folder: Path, manifest: Manifest, request: Request) -> None:
+    names, as_copy = request.processes, request.as_copy
+    for warning in ledger_warnings(config, manifest):
+        say(warning)
+    exchange_id = restored_identity(config, manifest, as_copy=as_copy).cluster_id
+    if as_copy:
+        check_copy(config, folder, manifest, is_whole=False)
+    names = folders_of_processes(config, manifest, names, as_copy=as_copy)
+    check_processes(config, manifest, names, as_copy=as_copy)
+    check_files(folder, manifest)
+    for path, text in manifest.lacks(names):
+        say(f"{path} {text}")
+    fix = (name for name in names if name.startswith(("gateway-fix", "gateway-drop-copy")))
+    if not all(follows_the_log(manifest, sources(config, manifest)[name]) for name in fix):
+        say("FIX clients that were connected since the backup must log on with 141=Y")
+    for warning in warnings_of(names):
+        say(warning)
+    is_repair = bool(running_processes(config))
+    outside = {} if is_repair else announce_takeover(config, as_copy=as_copy)
+    question = f"Create {joined(names)} in {config.data_dir}, as of event {manifest.event_seq}?"
+    confirm(request.yes, question, "nothing was created")
+    restore_processes(config, folder, manifest, exchange_id, names, is_repair=is_repair)
+    made = {"made": names, "exchange_id": exchange_id} | outside
+    report(manifest.facts() | made, f"created {joined(names)}, as of event {manifest.event_seq}")

@@ -1,0 +1,37 @@
+"""Whether the keys that no backup has are saved.
+
+This check only warns: a new exchange has saved nothing, and each new customer adds a key.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final
+
+from replicated_exchange.exchange.doctor.check import Check, skipped
+from replicated_exchange.exchange.doctor.machine import Machine
+from replicated_exchange.exchange.output import time_text
+
+_NAME: Final = "keys.saved"
+_TASK: Final = "Run `exchange recovery save-keys FILE`"
+
+
+def checks(machine: Machine) -> Iterator[Check]:
+    """The group `keys`."""
+    from replicated_exchange.exchange.backups.saved_keys import MachineKeys, summary  # noqa: PLC0415
+    from replicated_exchange.exchange.personal_data import PersonalDataError  # noqa: PLC0415
+
+    try:
+        last, unsaved = MachineKeys(machine.config).unsaved()
+    except (OSError, PersonalDataError) as error:
+        yield skipped(_NAME, f"the keys cannot be read: {error}")
+        return
+    if last is None:
+        found = "the keys have never been saved, "
+        found += "and no backup has" if unsaved else "but no data depends on one yet"
+    else:
+        when = time_text(last.time_ns, machine.config.trading_day.time_zone)
+        found = f"the keys were saved at {when}{'; new or changed since:' * bool(unsaved)}"
+    if unsaved:
+        found += f" {summary(unsaved)}. {_TASK}"
+    yield Check(_NAME, True, found, warns=bool(unsaved))
