@@ -89,6 +89,7 @@ class Comparison:
             self.same(
                 "fills", text, [(e.status, e.reason, e.filled, e.average_price) for e in orders]
             )
+            self.seed.counts["triggered stops"] += orders[0].triggered
         self._open = [each for each in self._open if each[1][0].is_open]
 
     def portfolio(self, account: str) -> Portfolio:
@@ -112,7 +113,11 @@ class Comparison:
     def compare_statements(self, account: str, month: str) -> None:
         """They have each fill with the day on which it has settled, and the fails of each run."""
         line = f"accounts statement {account} --month {month}"
-        found = [_sums(each.run(line)["rows"]) for each in self.exchanges]
+        rows = [each.run(line)["rows"] for each in self.exchanges]
+        for row in rows[0]:
+            self.seed.counts["fails"] += row["section"] == "fails"
+            self.seed.counts["liquidations"] += (row.get("note") or "").startswith("LIQ")
+        found = [*map(_sums, rows)]
         common = set.intersection(*found)
         self.same("statements", account, [sorted(each - common) for each in found])
 

@@ -39,7 +39,7 @@ POSITIONS: Final = {
     CASH: {"ACME": 50, "RARE": 200},
     HOUSE: {"BOLT": 100, "SLOW": 40},
 }
-_NOTICED_S: Final = 3
+_NOTICED_S: Final = 10
 """Two revaluations confirm a call, and the next round liquidates."""
 
 
@@ -101,11 +101,14 @@ class Story:
         return max(int(amount // (self.bids[symbol] + SPREAD + FEE)), 0)
 
     def _apart_from(self, symbol: str) -> str:
-        """An instrument of the other one of two partitions."""
+        """An instrument of the other one of two partitions, preferably with T+0."""
         symbols = [*PRICES]
-        return self.chance.choice(symbols[2:] if symbol in symbols[:2] else symbols[:2])
+        others = symbols[2:] if symbol in symbols[:2] else symbols[:2]
+        return self.chance.choice(others + [e for e in others if e in self.seed.same_day])
 
     def _gap(self, symbol: str, factor: float) -> None:
+        if symbol in (holder := self.all.portfolio(self.chance.choice((CASH, HOUSE)))).positions:
+            self._protect(holder)
         before, self.bids[symbol] = (
             self.bids[symbol],
             cents(max(float(self.bids[symbol]) * factor, 3)),
@@ -114,18 +117,23 @@ class Story:
         self._cancel(DEALER, symbol)
         self._quote(symbol)
         self._trade(FUND, symbol, (int(1_000 / before) + 10) * (1 if factor > 1 else -1))
-        self.all.everywhere(lambda each: each.advance(seconds=_NOTICED_S))
+        self._wait(_NOTICED_S)
         self._answer_calls()
 
     def _answer_calls(self) -> None:
-        if any([self.all.portfolio(name).call for name in MARGIN]) and self.chance.random() < 0.7:
-            self.seed.note("missed deadlines", "")
-            end = self.all.oracle.now + timedelta(seconds=CALL_S + _NOTICED_S)
-            self.all.everywhere(lambda each: each.jump_to(end))
+        called = [name for name in MARGIN if self.all.portfolio(name).call]
+        self.seed.counts["margin calls"] += len(called)
+        if called and self.chance.random() < 0.7:
+            self.seed.note("missed deadlines", called)
+            self._wait(CALL_S)
         for name in MARGIN:
-            if (now := self.all.portfolio(name)).call or now.equity < 5_000:
+            now = self.all.portfolio(name)
+            if now.call or now.equity < 5_000:
                 self.all.pay("deposit", name, cents(10_000 + now.maintenance_margin - now.equity))
         self.all.compare_orders()
+
+    def _wait(self, seconds: int) -> None:
+        self.all.everywhere(lambda each: each.jump_to(each.now + timedelta(seconds=seconds)))
 
     # --- events ---
 
