@@ -169,7 +169,7 @@ def restore_warnings(config: Config, since: str) -> list[str]:
         # The log lacks a user who was added later, and may have another one of that name.
         if back := [user.name for user in each.users if user.added_ms // 1000 <= since_s]:
             line += (
-                ". The log has users of it again, with their logins. BEFORE the gateways start, "
+                ". The log has users of it again, with their logins. BEFORE you confirm the loss, "
                 f"run `exchange compliance erase-person {' '.join(as_options('--user', back))}`; "
                 "if that is refused, revoke them"
             )

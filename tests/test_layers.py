@@ -74,6 +74,7 @@ HOMES = {
         "posttrade.notifications.settings",
         "exchange.config",
         "exchange.personal_data",
+        "exchange.backups.saved_keys",
         "posttrade.surveillance.database",
     },
     "confluent_kafka": {"posttrade.bus.broker"},

@@ -210,7 +210,9 @@ class MachineKeys:
                     write_file(path, keys[name].content, keys[name].mode & 0o644)
                     written.append(name)
                 elif path.read_bytes() != keys[name].content:
-                    left_out[name] = f"{path} has another key. To use the saved one, move it away"
+                    left_out[name] = (
+                        f"{path} has another key. For the saved one, {self._way_for(path)}"
+                    )
             except OSError as error:
                 left_out[name] = f"{error}. Run this command as a user who may write there"
         if any(name.startswith(MARKS) for name in keys):  # the restore may have come first
@@ -218,6 +220,11 @@ class MachineKeys:
         if not (self._config.data_dir / KEYS_SAVED).exists():
             self._note(inventory)
         return PutBack(written, left_out, inventory.time_ns)
+
+    def _way_for(self, path: Path) -> str:
+        if path.name in _FACTORS:
+            return f"run `exchange recovery set-aside {path.name}` in that data folder"
+        return "name another path in exchange.toml"
 
     def _place_of(self, name: str) -> Path | None:
         config, top, last = self._config, name.partition("/")[0], name.rpartition("/")[2]

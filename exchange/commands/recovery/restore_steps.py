@@ -10,7 +10,6 @@ from typing import Any, Final, NamedTuple
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.exchange import streams
 from replicated_exchange.exchange.backups import replacing
-from replicated_exchange.exchange.backups.copies import check_copy, marking_copy
 from replicated_exchange.exchange.backups.destinations import announce_takeover, takeover_of
 from replicated_exchange.exchange.backups.later_history import lost_by_restore, told_by_witness
 from replicated_exchange.exchange.backups.manifest import BackupError, Manifest, load_state
@@ -36,6 +35,7 @@ from replicated_exchange.exchange.backups.undone import undone_facts, undone_war
 from replicated_exchange.exchange.commands.down import stop_exchange
 from replicated_exchange.exchange.commands.options import ExitWith, Failed, confirm, named_partition
 from replicated_exchange.exchange.commands.partition_turns import facts_of_each, home_last
+from replicated_exchange.exchange.commands.recovery.copies import check_copy, marking_copy
 from replicated_exchange.exchange.commands.recovery.point_in_time import LATEST, Wish, source_of
 from replicated_exchange.exchange.commands.run import start_restored
 from replicated_exchange.exchange.config.errors import ConfigError

@@ -1,6 +1,6 @@
 """A copy (`exchange restore --as-copy`) reaches nothing of the real exchange.
 
-The exchange.toml in the backup shows what is real. post_trade.py checks the store in PostgreSQL.
+The exchange.toml in the backup shows what is real. backups/post_trade.py checks PostgreSQL.
 """
 
 from __future__ import annotations
