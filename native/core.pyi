@@ -448,12 +448,16 @@ def fix_routed_commands(
     stop: int,
     placement: dict[str, int],
     rooms: list[int],
+    ids: list[list[IdSet]] | None,
     allowance: tuple[int, int, int, int, int],
     /,
 ) -> tuple[int, int, int, list[tuple[int, int, bytes]]]:
     """The same for a common session. It stops at a symbol that `placement` lacks, or whose
     partition has got as many commands as `rooms` allows. The last value has a row for each
-    partition: the number of commands, the MsgSeqNum of the first, and the packed commands."""
+    partition: the number of commands, the MsgSeqNum of the first, and the packed commands.
+
+    `ids` has sets for each partition. A ClOrdID is added to the first set of its partition, and the
+    function stops at one that is in a set of another."""
 
 def fix_reports(
     templates: Templates,
@@ -492,6 +496,14 @@ def block_hashes(
 
 def tile_root(tile: bytes, /) -> bytes | None:
     """The root over 1, 2, 4 and so on up to 256 hashes; None for anything else."""
+
+class IdSet:
+    """The part of a set of texts that gateway.fix.partitions.used_ids needs. It takes about a third
+    of the memory, and grows without pauses."""
+
+    def add(self, name: str, /) -> None: ...
+    def __contains__(self, name: str, /) -> bool: ...
+    def __len__(self) -> int: ...
 
 class OuchOrders:
     """The part of a dict from names to tails that gateway.ouch.outbound.Outbound uses."""

@@ -57,7 +57,7 @@ class UserAccess(ServiceAccess):
     page_kinds = frozenset({*STEPS, *trade_history.KINDS})
     session_queries = frozenset(
         {"entry_status", "firm", "ranking", "active_users", "web_gateways", "session_accounts"}
-        | {"children", "venue_fills", "officers", "signup"}
+        | {"children", "venue_fills", "officers", "signup", "used_ids", "use_of_ids"}
         | {"credentials", "shown_sessions", "messages"}
     )
     queries_hidden_from_page = frozenset({"users", "named_users", "linked_users"})

@@ -169,6 +169,10 @@ class Lookup:
 
         return await self._one(account, find)
 
+    def namesakes(self, order: Order, name: str) -> list[Order]:
+        """The accepted orders that have this client order ID of an order in other partitions."""
+        return []
+
     # --- lists ---
 
     async def check_cursor(self, account: str, cursor: Position | None) -> None:

@@ -199,6 +199,7 @@ class WebSite:
     """All parts of a web gateway, and the routes that they serve."""
 
     _stream_type: type[Stream] = Stream
+    _journal_type: type[Journal] = Journal
     _has_seen: Callable[[str], bool] | None = None
 
     def __init__(
@@ -210,7 +211,7 @@ class WebSite:
         """`connect` makes the client of the cluster from keyword arguments."""
         self.settings = settings
         tokens = Tokens(read_or_make_key(settings.token_key))
-        journal = Journal(settings.data_dir / "events.db", settings.kept_days)
+        journal = self._journal_type(settings.data_dir / "events.db", settings.kept_days)
         self.entry = entry = self._new_entry(
             journal, partial(connect, max_pending=settings.max_pending)
         )

@@ -274,7 +274,7 @@ class Trading:
             return _entered_long_ago(account, name, request, is_same)
         first, order = decode(use.event), await self.lookup.known(account, use.key)
         if order is None or order.entered_seq != use.seq or not is_same(first):
-            raise _name_used(name)
+            raise name_used(name)
         if isinstance(first, OrderRejected):
             raise rejected(first, order.order_id)
         (order,) = await self.lookup.with_present_stops(account, [order])
@@ -333,7 +333,7 @@ class Trading:
         is_same = isinstance(answer, OrderReplaced) and answer.memo in (memo, b"")
         order = await self.lookup.known(account, key)
         if order is None or not is_same or answer.order_id != key:
-            raise _name_used(name)
+            raise name_used(name)
         return (await self.lookup.with_present_stops(account, [order]))[0]
 
     async def cancel(self, account: str, key: int) -> Order:
@@ -397,7 +397,7 @@ class Trading:
             routed = routed[: count - len(canceled)]
             return Canceled(count - len(routed), canceled, tuple(routed))
 
-        is_same = partial(_is_same_cancel, symbol)
+        is_same = partial(is_same_cancel, symbol)
         command = CancelOrders(int(CommandKind.CANCEL_ORDERS), session, 0, own, symbol, 0)
         self.entry.on_changes.append(collect)
         try:
@@ -432,14 +432,14 @@ class Trading:
         """The count of the first request with this name, and the number of its event. Many orders
         are canceled in parts, so its answer may be yet to come."""
         until_s = system.monotonic() + order_entry.PATIENCE_S
-        is_same = partial(_is_same_cancel, symbol)
+        is_same = partial(is_same_cancel, symbol)
         while (use := await self._first_use(account, name, is_same)) is None:
             if request is None or system.monotonic() > until_s:
                 raise _result_unknown(name, request)
             await asyncio.tasks.sleep(_POLL_S)
         answer = decode(use.event)
         if not is_same(answer):
-            raise _name_used(name)
+            raise name_used(name)
         if answer.reason:
             raise rejected(answer)
         return answer.canceled, use.seq
@@ -515,7 +515,7 @@ def _entered_long_ago(account: str, name: str, request: Request | None, is_same:
         if event[0] == REJECTED and (first := decode(event)).order_id:
             listed = decode((LISTED, *first[1 : len(ORDER_FIELDS)], "", 0, 0, *first[-2:]))
             if not is_same(listed):
-                raise _name_used(name)
+                raise name_used(name)
             order = adopted(account, seq, system.time_ns(), listed)
             return Entered(order, order, False)
     raise _result_unknown(name, request)
@@ -539,7 +539,7 @@ def of_another_session(order: Order) -> ApiError:
     )
 
 
-def _name_used(name: str) -> ApiError:
+def name_used(name: str) -> ApiError:
     return ApiError(
         Code.NAME_USED,
         f"client order ID {name} was used today for another request: choose another one",
@@ -552,7 +552,7 @@ def _duplicate(request: Request) -> bool:
     return any(each.reason == RejectReason.DUPLICATE_CL_ORD_ID for each in refusals)
 
 
-def _is_same_cancel(symbol: str, first: Any) -> bool:
+def is_same_cancel(symbol: str, first: Any) -> bool:
     return isinstance(first, OrdersCanceled) and first.symbol == symbol
 
 

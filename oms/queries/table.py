@@ -19,7 +19,7 @@ from replicated_exchange.oms.partitions.queries import (
     sub_account_facts,
 )
 from replicated_exchange.oms.partitions.summaries import share_facts
-from replicated_exchange.oms.queries import catalog, instrument_names, orders
+from replicated_exchange.oms.queries import catalog, instrument_names, orders, used_ids
 from replicated_exchange.oms.queries.accounts import (
     account_facts,
     account_rows,
@@ -128,6 +128,8 @@ QUERIES: Final[dict[str, Callable[..., Any]]] = dict(
         catalog.VENUE_FILLS.answered_by(routing.fills_page),
         catalog.PARTITION.answered_by(partition_facts),
         catalog.PLACED.answered_by(placed_page),
+        catalog.USED_IDS.answered_by(used_ids.ids_page),
+        catalog.USE_OF_IDS.answered_by(used_ids.use_of_ids),
         catalog.MESSAGES.answered_by(messages_page),
         catalog.MESSAGES_READ.answered_by(cursor_in),
     ]

@@ -257,6 +257,8 @@ MAY_ASK: Final = {
     "messages_read": WITH_A_ROLE | {"node"},
     "partition": WITH_A_ROLE | {"node"},
     "placed": WITH_A_ROLE | {"node"},
+    "used_ids": WITH_A_ROLE | {"node"},  # with values, only a reader of that session
+    "use_of_ids": WITH_A_ROLE | {"node"},  # the same
     "common": {"operator", "page"},
     "moved": {"operator", "page"},
     "part": {"operator", "page"},

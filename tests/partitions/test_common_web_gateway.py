@@ -197,7 +197,7 @@ async def test_orders_lists_and_balances_of_both_partitions(tmp_path):
         cancel = {"allocationId": "Y", "replaces": "X", "shares": []}
         assert (await lab.ask(ann, "POST", "/v1/allocations", cancel)).status == 201
 
-        near = (await lab.order("AAPL", "99.00", clientOrderId="A")).body
+        near = (await lab.order("AAPL", "99.00", clientOrderId="B")).body
         far = (await lab.order("NVDA", "99.00", clientOrderId="A")).body
         assert [partition_of(int(each["orderId"])) for each in (near, far)] == [0, 1]
         again = await lab.order("NVDA", "99.00", clientOrderId="A")

@@ -78,6 +78,9 @@ class OrderStream:
         finally:
             self._messages.put_nowait(None)
 
+    async def send(self, message: Any) -> None:
+        await self._socket.send_json(message)
+
     async def next_with(self, **wanted: Any) -> Any:
         """The next message that has these values."""
         async with asyncio.timeout(scaled(30)):

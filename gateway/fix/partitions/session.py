@@ -16,6 +16,7 @@ from typing import NamedTuple
 from replicated_exchange import native
 from replicated_exchange.gateway.fix.client_session import ClientSession, TimedEvent, Unanswered
 from replicated_exchange.gateway.fix.partitions.joins import Join
+from replicated_exchange.gateway.fix.partitions.used_ids import UsedIds
 from replicated_exchange.gateway.fix.session_layer.session import Received
 from replicated_exchange.gateway.fix.session_layer.store import SessionStore
 from replicated_exchange.oms.events import SessionRestored
@@ -28,6 +29,8 @@ class Request(NamedTuple):
     received: Received
     received_ns: int
     join: Join | None = None
+    is_diverted: bool = False
+    """Whether it goes to the partition that has its ID, to be rejected there."""
 
 
 class Leg:
@@ -57,6 +60,7 @@ class Leg:
         self.waits = self.logon_has_passed = False
         self.unanswered = Unanswered()
         self.parked: deque[Request] = deque()
+        self.ids = UsedIds()
         self.unclaimed: dict[Hashable, TimedEvent] = {}
         """Answers to joined requests of an earlier process, by their keys."""
 
@@ -93,15 +97,28 @@ class PartitionedSession(ClientSession):
     def joins(self) -> list[Join]:
         return []
 
+    @cached_property
+    def unchecked(self) -> deque[Request]:
+        """A request that may be a duplicate, and those that have arrived behind it."""
+        return deque()
+
+    @cached_property
+    def _id_sets(self) -> list[list[native.core.IdSet]] | None:
+        return [leg.ids.sets for leg in self.legs] if len(self.legs) > 1 else None
+
     @property
     def pending(self) -> int:
-        return sum(leg.unanswered.count + len(leg.parked) for leg in self.legs)
+        return len(self.unchecked) + sum(
+            leg.unanswered.count + len(leg.parked) for leg in self.legs
+        )
 
     @property
     def unprocessed_from(self) -> int:
         """The first message that the client must resend after a crash: a delayed one, or one that
         a partition has yet to answer."""
         first = self._delayed_from or self.fix.next_in
+        if self.unchecked:
+            first = min(first, self.unchecked[0].received.seq)
         for leg in self.legs:
             if leg.unanswered.count:
                 first = min(first, leg.unanswered.first_seq)
@@ -126,11 +143,14 @@ class PartitionedSession(ClientSession):
         """As receive_frequent(), with the commands of native.core.fix_routed_commands."""
         fix = self.fix
         allowance = fix.allowance(received_ns)
-        if allowance is None or fix.next_in <= self.store.highest_answered:
+        if allowance is None or fix.next_in <= self.store.highest_answered or self.unchecked:
             return 0, []
+        for leg in self.legs if self._id_sets else ():
+            if not (leg.ids.is_read or leg.is_down):
+                return 0, []
         frames.start, count, cancels, routed = native.core.fix_routed_commands(
             self._templates, self._rules, frames.data, frames.start, frames.stop, placement, rooms,
-            allowance,
+            self._id_sets, allowance,
         )  # fmt: skip
         if count:
             fix.received_allowed(count, cancels, now_ns, received_ns)

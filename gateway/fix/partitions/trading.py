@@ -22,6 +22,7 @@ from replicated_exchange.cluster.client import ClusterClient
 from replicated_exchange.cluster.gaps import SHARD_NUMBERS
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.server import bugs
+from replicated_exchange.cluster.server.tasks import Tasks
 from replicated_exchange.gateway.audience import Numbered
 from replicated_exchange.gateway.fix.application.allocations import Rejection, rejected
 from replicated_exchange.gateway.fix.application.open_requests import MAX_LISTINGS
@@ -48,6 +49,7 @@ from replicated_exchange.gateway.fix.order_entry import (
     Backend,
     OrderEntry,
 )
+from replicated_exchange.gateway.fix.partitions import duplicates
 from replicated_exchange.gateway.fix.partitions.joins import (
     JOINS,
     Books,
@@ -65,6 +67,7 @@ from replicated_exchange.gateway.fix.partitions.session import (
     Request,
     note_numbers,
 )
+from replicated_exchange.gateway.fix.partitions.used_ids import ids_of
 from replicated_exchange.gateway.fix.session_layer.session import LOGOUT, Received, SessionState
 from replicated_exchange.gateway.fix.session_layer.store import SessionStore
 from replicated_exchange.gateway.fix.trading import Destination, Trading
@@ -95,6 +98,7 @@ from replicated_exchange.protocols.fix import (
 _OF_THE_SESSION: Final = frozenset(
     (EventKind.SESSION_OPENED, EventKind.SESSION_REFUSED, EventKind.SESSION_CLOSED)
 )
+_OF_THE_DAY: Final = frozenset((EventKind.TRADING_DAY_ENDED, EventKind.TRADING_DAY_STARTED))
 _QUICK_REFUSALS: Final = 10
 """A further partition learns of a new session within so many ticks. Afterwards it counts as down,
 and is asked every _RETRY_NS."""
@@ -125,6 +129,8 @@ class PartitionedTrading(Backend):
         self._busy: list[dict[ClientSession, None]] = [{} for _ in self.links]
         """By partition, the sessions with unanswered commands."""
         self._tokens = map(f"{system.chance().getrandbits(48)}-{{}}".format, count())
+        self._tasks = Tasks()
+        self._duplicates = duplicates.Duplicates(self.links, self._tasks)
 
     @cached_property
     def _all(self) -> Links:
@@ -227,6 +233,8 @@ class PartitionedTrading(Backend):
         assert isinstance(session, PartitionedSession), "session_class has made it"
         if session.fix.state is not SessionState.ACTIVE:
             return True
+        if session.unchecked:
+            return False
         # is_full() asks only these partitions, so a full one holds up no request for another.
         session.wanted = self._legs_of(session, message)
         return message.msg_type != LOGOUT or not (
@@ -238,17 +246,65 @@ class PartitionedTrading(Backend):
         self, session: ClientSession, received: Received, now_ns: int, received_ns: int
     ) -> None:
         assert isinstance(session, PartitionedSession), "session_class has made it"
-        message, seq, is_over_limit = received
+        seq, request = received.seq, Request(received, received_ns)
         if seq in session.store.answered or any(join.seq == seq for join in session.joins):
             return
+        if session.unchecked or not self._start(session, request, now_ns):
+            session.unchecked.append(request)
+
+    def _start(self, session: PartitionedSession, request: Request, now_ns: int) -> bool:
+        """Returns False if the request must be held, because it may be a duplicate."""
+        message, _, is_over_limit = request.received
         legs = self._legs_of(session, message)
         # Such a message becomes no command, so it needs no destination.
         if is_over_limit or not legs:
-            self._trading.deliver(session, received, now_ns, received_ns)
-        elif len(legs) == 1:
-            self._offer(session, legs[0], Request(received, received_ns), now_ns)
+            self._trading.deliver(session, request.received, now_ns, request.received_ns)
+        elif duplicates.suspects(session, legs, message):
+            self._tasks.spawn(self._start_held(session, legs, request))
+            return False
         else:
-            self._divide(session, legs, Request(received, received_ns), now_ns)
+            self._route(session, legs, request, None, now_ns)
+        return True
+
+    async def _start_held(
+        self, session: PartitionedSession, legs: Sequence[Leg], request: Request
+    ) -> None:
+        holder = await self._duplicates.holder(session, legs, request.received.message)
+        held, now_ns = session.unchecked, self._entry.clock_ns()
+        if self._entry.is_abandoned or not held or held[0] is not request:
+            return
+        self._route(session, legs, held.popleft(), holder, now_ns)
+        while held:
+            if not self._start(session, request := held.popleft(), now_ns):
+                held.appendleft(request)
+                break
+        self._entry.flush(session, now_ns)
+        self._entry.resume_stalled()
+
+    def _route(
+        self,
+        session: PartitionedSession,
+        legs: Sequence[Leg],
+        request: Request,
+        holder: Leg | None,
+        now_ns: int,
+    ) -> None:
+        """Pass a request on. With `holder`, the partition that has its ID, it is to be rejected."""
+        (message, seq, _), is_joined = request.received, len(legs) > 1
+        noted = legs
+        if holder is not None and message.msg_type in ("F", "G"):
+            received = request.received._replace(message=duplicates.without_side(message))
+            request, noted = request._replace(received=received), [holder]
+        # A resent mass cancel has used its ID itself, and may not have reached all partitions.
+        elif holder is not None and not (is_joined and (holder.is_down or seq < session.logon_seq)):
+            request, legs, noted = request._replace(is_diverted=True), [holder], [holder]
+        for leg in noted if len(session.legs) > 1 else ():
+            if not leg.is_down or seq < session.logon_seq:
+                leg.ids.add(ids_of(message))
+        if is_joined:
+            self._divide(session, legs, request, now_ns)
+        else:
+            self._offer(session, legs[0], request, now_ns)
 
     def _divide(
         self, session: PartitionedSession, legs: Sequence[Leg], request: Request, now_ns: int
@@ -298,8 +354,10 @@ class PartitionedTrading(Backend):
     ) -> None:
         seq, join = request.received.seq, request.join
         # The client resends everything behind the first unanswered message. The partition's highest
-        # MsgSeqNum shows which of these it has already.
+        # MsgSeqNum shows which of these it has already. A diverted one may have taken another route
+        # before the crash, and a second rejection is better than no answer.
         is_covered = seq < session.logon_seq and seq <= (leg.covered or 0)
+        is_covered &= not request.is_diverted
         if join is None and not is_covered:
             to = Destination(self.links[leg.number].client, leg.unanswered, self._busy[leg.number])
             self._trading.deliver(session, request.received, now_ns, request.received_ns, to)
@@ -403,6 +461,12 @@ class PartitionedTrading(Backend):
         elif kind != EventKind.SESSION_REMOVED or leg.covered is not None:
             if kind == EventKind.SESSION_RESTORED:
                 session.doubt_numbers(leg, SessionRestored(*event))
+                leg.ids.renew()
+                leg.ids.is_read = False
+            elif kind in _OF_THE_DAY:
+                duplicates.follow_day(session, leg, kind)
+            elif kind == EventKind.CANCEL_REJECTED:
+                event = duplicates.with_true_reason(session, leg, event)
             for join in session.joins if kind in ORDER_REPORTS else ():
                 self._send_all(session, join.due(is_overtaken=True), times.sending)
             is_new = seq > session.store.last_event_of(seq)  # else it was stored before a crash
@@ -484,6 +548,7 @@ class PartitionedTrading(Backend):
         self._leave(session, now_ns)  # a Logon may reset the numbers of a running session
         session.logon_seq, session.is_opening = int(session.fix.logon.get(34) or 0), True
         session.opening_since_ns, session.is_open_in_cluster = now_ns, True
+        self._duplicates.refresh(session)
         for leg in session.legs:
             self._open_leg(session, leg, is_reset=is_reset)
         self._decide_logon(session, now_ns)
@@ -572,11 +637,14 @@ class PartitionedTrading(Backend):
         self._entry.flush(session, now_ns)
 
     def _leave(self, session: PartitionedSession, now_ns: int) -> None:
-        """Drop the parked requests. As after a crash, the next Logon requests them again."""
+        """Drop the requests that wait. As after a crash, the next Logon requests them again."""
         session.is_opening = False
+        if session.unchecked:
+            session.fix.next_in = min(session.fix.next_in, session.unchecked[0].received.seq)
+            session.unchecked.clear()
         for leg in session.legs:
             while leg.parked:
-                (_, seq, _), _, join = leg.parked.popleft()
+                (_, seq, _), _, join, _ = leg.parked.popleft()
                 if join is None:
                     session.fix.next_in = min(session.fix.next_in, seq)
                 else:
@@ -615,6 +683,7 @@ class PartitionedTrading(Backend):
             if link.outage.expires_orders:
                 link.client.change_pending(expire_stale)
         for session in self.common_sessions:
+            self._duplicates.refresh(session)
             if session.connection is not None or session.joins:
                 self._follow_legs(session, now_ns)
             else:
@@ -687,6 +756,7 @@ class PartitionedTrading(Backend):
         self.merger.write_progress()
 
     def close(self) -> None:
+        self._tasks.cancel()
         self.merger.close()
 
 

@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+import asyncio
 import heapq
+from contextlib import suppress
 from itertools import islice
+from weakref import WeakValueDictionary
 
 from msgspec import Struct, structs
 
@@ -29,7 +32,9 @@ from replicated_exchange.oms.accounts.statement import OPENING_CASH, Line
 from replicated_exchange.oms.commands import HOME, AllocateShares
 from replicated_exchange.oms.events import AllocationAnswered, FeesReported
 from replicated_exchange.oms.events.clearing import AllocationRefusal
+from replicated_exchange.oms.queries import catalog
 from replicated_exchange.oms.queries.partition_sums import account_report, fees_report
+from replicated_exchange.oms.queries.used_ids import ALLOCATION_NAME
 from replicated_exchange.protocols.event_positions import (
     numbers_in,
     partition_of,
@@ -189,6 +194,8 @@ class PartitionedAllocationHandlers(AllocationHandlers):
 
     def __init__(self, links: Links) -> None:
         self._links = links
+        self._turns = WeakValueDictionary[tuple[str, str], asyncio.Lock]()
+        """By session and ID, so that a request sees the outcome of the one before it."""
 
     async def answer(self, command: AllocateShares) -> AllocationAnswered:
         """A cancel names no order, so the partitions are asked in turn until one knows it."""
@@ -196,9 +203,21 @@ class PartitionedAllocationHandlers(AllocationHandlers):
         if len(links) > 1:
             detail = "orderIds are of several instruments: send one allocation for each"
             raise ApiError(Code.INVALID_FIELD, detail)
-        for link in links or self._links:
-            with link.naming():
-                answer = await AllocationHandlers(link.entry).answer(command)
-            if answer.refusal != AllocationRefusal.UNKNOWN_ALLOCATION:
-                break
+        async with self._turns.setdefault((command.session, command.alloc_id), asyncio.Lock()):
+            holders = [each for each in self._links if await _has_id(each, command)]
+            if holders and links.keys().isdisjoint(holders):
+                links = {holders[0]: None}  # it answers a copy, and refuses any other request
+            for link in links or self._links:
+                with link.naming():
+                    answer = await AllocationHandlers(link.entry).answer(command)
+                if answer.refusal != AllocationRefusal.UNKNOWN_ALLOCATION:
+                    break
         return answer
+
+
+async def _has_id(link: Link, command: AllocateShares) -> bool:
+    """False also if the partition cannot say."""
+    with suppress(TimeoutError, ValueError):
+        asked = command.session, 0, ALLOCATION_NAME + command.alloc_id
+        return bool(await catalog.USE_OF_IDS.send(link.ask, *asked))
+    return False

@@ -12,6 +12,7 @@ from replicated_exchange.gateway.http.errors import ApiError, Code
 from replicated_exchange.gateway.partition_cache import Placement
 from replicated_exchange.gateway.web.accounts import Accounts
 from replicated_exchange.gateway.web.journal import Journal
+from replicated_exchange.gateway.web.journal_queries import Use
 from replicated_exchange.gateway.web.lookup import Lookup
 from replicated_exchange.gateway.web.market_data import MarketData
 from replicated_exchange.gateway.web.old_lists import OldLists
@@ -24,6 +25,7 @@ from replicated_exchange.gateway.web.order_entry import (
     WebOrderEntry,
 )
 from replicated_exchange.gateway.web.orders import ADOPTED
+from replicated_exchange.gateway.web.partitions.journal import PartitionJournal
 from replicated_exchange.gateway.web.post_trade import PostTrade
 from replicated_exchange.gateway.web.trading import Trading
 from replicated_exchange.oms.commands import HOME, Command
@@ -40,6 +42,8 @@ Result = TypeVar("Result")
 
 class PartitionEntry(WebOrderEntry):
     """The order entry of a partition that may be away from the gateway's start on."""
+
+    journal: PartitionJournal
 
     def __init__(
         self, number: int, journal: Journal, connect: Callable[..., ClusterClient]
@@ -174,6 +178,12 @@ class Links:
     def any(self) -> Link:
         """Home, or while that is away another partition. Each has the common data."""
         return next((each for each in self._links if each.entry.is_current), self._links[HOME])
+
+    def use_in(self, link: Link, account: str, name: str) -> Use | None:
+        """See PartitionJournal. A partition that is away would have ended its day with the rest."""
+        entry = link.entry
+        ended_ns = 0 if entry.is_current else self.any().entry.journal.ended_ns
+        return entry.journal.present_use(account, name, ended_ns)
 
     def of_number(self, number: int) -> Link:
         """By an event, an Order.key or an Order.version. Home refuses one of no partition."""

@@ -120,6 +120,14 @@ class PartitionedLookup(Lookup):
             account, name, lambda link: link.lookup.named_today(account, name)
         )
 
+    def namesakes(self, order: Order, name: str) -> list[Order]:
+        own, found = self._links.of_number(order.key), []
+        for link in self._links:
+            use = None if link is own else self._links.use_in(link, order.account, name)
+            if use is not None and use.key > 0:
+                found.append(link.entry.journal.order_of(order.account, use))
+        return [each for each in found if each is not None]
+
     async def _newest(
         self, account: str, name: str, find: Callable[[Link], Awaitable[Order | None]]
     ) -> Order | None:

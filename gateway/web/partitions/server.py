@@ -34,6 +34,7 @@ from replicated_exchange.gateway.web.old_lists import OldLists
 from replicated_exchange.gateway.web.partitions import account_routes as of_account
 from replicated_exchange.gateway.web.partitions import market_routes as of_market
 from replicated_exchange.gateway.web.partitions.firm_routes import PartitionedFirmHandlers
+from replicated_exchange.gateway.web.partitions.journal import PartitionJournal
 from replicated_exchange.gateway.web.partitions.links import Link, Links, PartitionEntry
 from replicated_exchange.gateway.web.partitions.lookup import PartitionedLookup
 from replicated_exchange.gateway.web.partitions.market import (
@@ -176,6 +177,7 @@ class PartitionedWebSite(WebSite):
     entry: PartitionEntry
     instruments: PartitionedInstruments
     _stream_type = PartitionedStream
+    _journal_type = PartitionJournal
 
     def __init__(
         self,
@@ -211,7 +213,7 @@ class PartitionedWebSite(WebSite):
 
     def _new_link(self, number: int, own: PartitionSettings) -> Link:
         make_folder(own.data_dir)
-        journal = Journal(own.data_dir / "events.db", self.settings.kept_days)
+        journal = PartitionJournal(own.data_dir / "events.db", self.settings.kept_days)
         connect = partial(self._connectors[number - 1], max_pending=self.settings.max_pending)
         entry = PartitionEntry(number, journal, connect)
         entry.counters = self.entry.counters

@@ -193,7 +193,9 @@ class OrderHandlers:
         try:
             if name is not None:
                 named = await self._lookup.named_today(account, name)
-                return [named] if named else self._lookup.pending(account, name)
+                if named is None:
+                    return self._lookup.pending(account, name)
+                return [named, *self._lookup.namesakes(named, name)]
             await self._lookup.catch_up(account)
         except NotKnown:
             if not self._lookup.pending(account, name):

@@ -172,11 +172,14 @@ class StreamOrders:
         try:
             identity = self._endpoints.admit_again(sender.reader.identity, route.access, headers)
             body, order_id = self._checked(sender, message), message.orderId or ""
+            further: list[str] = []
             if is_found is not None:
-                order_id = await self._id_of(identity.user.account, message.origClientOrderId or "")
+                order_id, *further = await self._ids_of(identity.user.account, message)
                 is_found.set()
             call = Call(identity, sender.handshake, body, None, {"orderId": order_id})
-            body, status, _ = await route.handler(call)
+            body, status, _ = await (
+                _cancel_each(route, call, further) if further else route.handler(call)
+            )
         except Exception as error:
             body = _problem_of(error, headers)
             status, code = body.status, body.code
@@ -209,16 +212,33 @@ class StreamOrders:
             raise ApiError(Code.INVALID_FIELD, detail)
         return None if decode is None else decode(message.order)
 
-    async def _id_of(self, account: str, name: str) -> str:
-        """The ID of the order that has or had this client order ID today. Raises ApiError."""
+    async def _ids_of(self, account: str, message: OrderMessage) -> list[str]:
+        """The ID of the order that has or had the `origClientOrderId` today. Two partitions may
+        each have an open one, and a cancel then means both. Raises ApiError."""
+        name, order = message.origClientOrderId or "", None
         for entry in self._lookup.entries:
             request = entry.under_way(web_session(account), name)
             if request is not None and entry.is_current and await entry.answer(request):
-                for change in request.changes:
-                    return change.order.order_id
-        if (order := await self._lookup.named_today(account, name)) is None:
+                order = request.changes[0].order if request.changes else order
+        if (order := order or await self._lookup.named_today(account, name)) is None:
             raise ApiError(Code.NOT_FOUND, f"no order of today has the client order ID {name}")
-        return order.order_id
+        if not self._lookup.entries[1:]:
+            return [order.order_id]
+        ids = [x.order_id for x in (order, *self._lookup.namesakes(order, name)) if x.is_open]
+        if len(ids) > 1 and message.action != "cancel":
+            detail = f"the orders {' and '.join(ids)} have the client order ID {name}: give orderId"
+            raise ApiError(Code.NAME_USED, detail)
+        return ids or [order.order_id]
+
+
+async def _cancel_each(route: Route, call: Call, further: Sequence[str]) -> Any:
+    """Cancel the order of a call and further ones. The answer is the least successful one."""
+    calls = call, *(call._replace(parts={"orderId": each}) for each in further)
+    results = await asyncio.gather(*map(route.handler, calls), return_exceptions=True)
+    worst = max(results, key=lambda each: getattr(each, "status", 500))
+    if isinstance(worst, BaseException):
+        raise worst
+    return worst
 
 
 def _problem_of(error: Exception, headers: dict[str, str]) -> Problem:

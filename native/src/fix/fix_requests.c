@@ -4,6 +4,7 @@
  * key (gateway/templates.h), which Python has validated and translated. The rules for the fields
  * come from gateway/fix/application/request_templates.py. */
 #include "fix_frames.h"
+#include "fix_ids.h"
 #include "fix_values.h"
 #include "gateway/gateways.h"
 
@@ -21,7 +22,7 @@ enum {
 };
 
 /* request_templates.Slot */
-enum { NO_SLOT = 0, MSG_SEQ_NUM = 1, SENDING_TIME = 2, SYMBOL = 5, MEMO = 14 };
+enum { NO_SLOT = 0, MSG_SEQ_NUM = 1, SENDING_TIME = 2, CL_ORD_ID = 3, SYMBOL = 5, MEMO = 14 };
 
 /* oms.attribution */
 enum { FIX_MEMO = 'F', LONGEST_FIX_MEMO = 1024 };
@@ -51,6 +52,7 @@ typedef struct {
 
 typedef struct {
     PyObject *placement; /* symbol -> partition */
+    PyObject *ids;       /* see claim_id; None for a session with one partition */
     Route of_partition[PARTITIONS_MAX];
 } Routes;
 
@@ -174,10 +176,10 @@ static bool is_expected(const Message *message, const Allowance *allowance)
 }
 
 /* Count a message for the partition of its symbol, and return where its command goes. NULL if the
- * symbol is unknown or the partition has no room. */
+ * symbol is unknown, the partition has no room, or another one may have the ClOrdID. */
 static Output *route_of(Routes *routes, const Message *message)
 {
-    if (!has_variable(message, SYMBOL))
+    if (!has_variable(message, SYMBOL) || !has_variable(message, CL_ORD_ID))
         return NULL;
     Text text = message->values[SYMBOL].text;
     PyObject *symbol = PyUnicode_FromStringAndSize((const char *)text.at, (Py_ssize_t)text.size);
@@ -188,6 +190,9 @@ static Output *route_of(Routes *routes, const Message *message)
         return NULL;
     Route *route = &routes->of_partition[partition];
     if (route->count >= route->room)
+        return NULL;
+    Text id = message->values[CL_ORD_ID].text;
+    if (PyList_Check(routes->ids) && !claim_id(routes->ids, partition, id))
         return NULL;
     if (route->count++ == 0)
         route->first_seq = message->values[MSG_SEQ_NUM].number;
@@ -255,10 +260,10 @@ PyObject *fix_routed_commands(PyObject *Py_UNUSED(module), PyObject *args)
     Py_ssize_t start, stop;
     Allowance allowance;
     Routes routes = {0};
-    if (!PyArg_ParseTuple(args, "O!SSnnO!O!(KLLnn)", &TemplatesType, &templates, &table, &data,
+    if (!PyArg_ParseTuple(args, "O!SSnnO!O!O(KLLnn)", &TemplatesType, &templates, &table, &data,
                           &start, &stop, &PyDict_Type, &routes.placement, &PyList_Type, &rooms,
-                          &allowance.next_in, &allowance.earliest_ns, &allowance.latest_ns,
-                          &allowance.orders, &allowance.cancels))
+                          &routes.ids, &allowance.next_in, &allowance.earliest_ns,
+                          &allowance.latest_ns, &allowance.orders, &allowance.cancels))
         return NULL;
     Text all = slice_of(data, start, stop), rest = all;
     Py_ssize_t partitions = Py_MIN(PyList_GET_SIZE(rooms), PARTITIONS_MAX);

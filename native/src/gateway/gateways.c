@@ -1,6 +1,7 @@
 #include "gateways.h"
 
 #include "base/twins.h"
+#include "fix/fix_ids.h"
 #include "fix/fix_store.h"
 
 int numbered_events(PyObject *object, void *events)
@@ -39,5 +40,6 @@ bool add_gateways(PyObject *module)
     return PyModule_AddFunctions(module, functions) == 0 &&
            PyModule_AddType(module, &TwinType) == 0 &&
            PyModule_AddType(module, &TemplatesType) == 0 &&
+           PyModule_AddType(module, &IdSetType) == 0 &&
            PyModule_AddType(module, &OuchOrdersType) == 0;
 }
