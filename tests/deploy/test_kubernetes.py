@@ -631,5 +631,7 @@ async def test_a_backup_is_restored(venue: Venue) -> None:
     users = venue.command("node-1", "users", "list")
     assert "kept" in users
     assert "lost" not in users
+    for _ in ("starts the call", "ends it"):
+        venue.command("node-1", "market", "open")
     async with trading(venue, "CLIENT5"):
         pass

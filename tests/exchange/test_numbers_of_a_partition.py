@@ -125,6 +125,7 @@ async def test_the_numbers_count_from_the_base_through_restarts_and_a_restore(tm
         await exchange.verb("restore", tmp_path / "backup", "--time", "latest", "--yes")
         await exchange.start()
         await exchange.verb("recovery", "confirm-restore", "--yes")
+        await exchange.verb("market", "open")
         assert BASE + 10**12 < await buy() < BASE + 10**15
         assert BASE + 10**12 < max(await check_records(exchange, 3)) < BASE + 10**15
         feed = await get_json(exchange.config.addresses.marketdata_http[0], "/status")

@@ -8,6 +8,7 @@ import shutil
 
 import pytest
 from support.embedded import embedded_exchange, new_embedded_exchange, started
+from support.lost_history import reopened
 from support.operations_lab import operations_lab
 from support.spare_lab import COPIES, GATEWAYS, NODES, SpareLab, spare_lab
 
@@ -306,6 +307,7 @@ async def test_a_restored_exchange_has_its_spares(tmp_path, lost):
     await exchange.verb("reset", "--for-restore", "--yes")
     assert {FIRST, SPARE, *NODES} <= {*(await exchange.verb("restore", backup, "--yes"))["made"]}
     async with started(exchange):
+        await reopened(exchange)
         member = await lab.member(reset_numbers=True)
         member.requests.append("CLIENT1-0")  # the order that the backup has
         await lab.answered(member, member.order("2", 4))

@@ -5,6 +5,7 @@ from __future__ import annotations
 
 import pytest
 from support.embedded import verb
+from support.lost_history import reopened
 from support.router_stand_in import children_after
 from support.web_lab import web_lab
 
@@ -144,5 +145,9 @@ async def restore_and_go_on(home, backup) -> None:
     assert max(each["high"] for each in await index_at(home, bob, "1005.00")) == "1010.00"
     await resolve("--filled", "4", "--price", "100.01")
     assert await shares(home, ann) == 14
+    router = home.exchange.running["gateway-router"].service
+    assert not router.connections
+    assert "The router logs on only then" in await home.exchange.output("status")
+    await reopened(home)
     assert await trade_at_the_venue(home, ann, "DELETE", "/v2/positions") == -14
     await move_index("104.00", "1020.00")

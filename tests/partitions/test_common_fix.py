@@ -15,6 +15,7 @@ from support.embedded import (
     new_embedded_exchange,
     started,
 )
+from support.lost_history import resumed
 from support.resetting_client import ResettingClient
 
 from replicated_exchange import native
@@ -388,6 +389,8 @@ async def restore(exchange, number, backup):
     await exchange.verb("reset", "--for-restore", *only)
     await exchange.verb("restore", backup, *only)
     await exchange.start_only(*(own.config.full_name(e.name) for e in own.config.processes()))
+    await exchange.settle()
+    await resumed(exchange)
     await exchange.settle()
 
 

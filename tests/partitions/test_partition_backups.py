@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
 import shutil
 
@@ -77,6 +78,13 @@ async def start(exchange, partition):
     await exchange.settle()
 
 
+async def until_status_says(exchange, words):
+    async def is_said():
+        return words in (await exchange.command("status")).stdout
+
+    await wait_for(is_said, f"the status says {words!r}", 60, poll_s=1)
+
+
 async def test_one_backup_brings_all_partitions_back(tmp_path):
     backup = tmp_path / "backup"
     async with embedded_exchange(tmp_path / "x", partitions=2, with_pages=True) as exchange:
@@ -141,10 +149,7 @@ async def test_a_partition_with_empty_disks_waits_for_an_operator(tmp_path, lost
         for name in ("node-1", "node-2", "node-3", "relay"):
             own.spawn(name)
 
-        async def is_noticed():
-            return "EMPTY disks" in (await exchange.command("status")).stdout
-
-        await wait_for(is_noticed, "the status warns", 60, poll_s=1)
+        await until_status_says(exchange, "EMPTY disks")
         await buy(exchange, lost, "refused", 100)
         assert not own.leader_now().state.ledger.accounts["ACC1"].held_buys
         checked = await exchange.command("partitions", "check")
@@ -173,15 +178,12 @@ async def test_a_released_partition_with_empty_disks_continues_with_new_numbers(
         for process in own.config.processes():
             own.spawn(process.name)
 
-        async def is_noticed():
-            return "EMPTY disks" in (await exchange.command("status")).stdout
-
-        await wait_for(is_noticed, "the status warns", 60, poll_s=1)
+        await until_status_says(exchange, "EMPTY disks")
         await exchange.verb("partitions", "release", *only)
-        await exchange.catch_up()
-        assert "instruments stay halted" in (await exchange.command("status")).stdout
+        await until_status_says(exchange, "instruments stay halted")
         assert "confirm-restore" in await exchange.refusal(*withdrawal)
         await reopened(exchange)
+        await asyncio.sleep(5)  # the gateway connects to the new log
         member = await ResettingClient("CLIENT1").log_on(exchange.config.fix_address("CLIENT1"))
         member.send("D", (21, 1), *new_order_single("new", symbol, 1, 10, "100"))
         await member.until(lambda: any(each.get(11) == "new" for each in member.reports))

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 from support.embedded import embedded_exchange
+from support.lost_history import reopened
 from trading_parts import trade
 
 from replicated_exchange.cluster.machine import system
@@ -36,6 +37,8 @@ async def restore(exchange, number, backup):
     await exchange.verb("reset", "--for-restore", *only)
     await exchange.verb("restore", backup, *only)
     await exchange.start_only(*(own.config.full_name(x.name) for x in own.config.processes()))
+    await exchange.settle()
+    await reopened(exchange)
     await exchange.settle()
 
 

@@ -23,6 +23,7 @@ from support.embedded import (
     started,
     verb,
 )
+from support.lost_history import resumed
 from support.web_lab import Key, WebLab
 
 from replicated_exchange.cluster.client import ClusterClient
@@ -295,6 +296,7 @@ async def test_a_copy_trades_from_the_moment_and_leaves_the_archive_alone(past, 
         words = "--archive", past.archive, "--at", past.noon[0], "--as-copy", "--yes"
         await lab.verb("restore", past.backup, *words)
         await lab.start()
+        await resumed(lab)
         await lab.trade(3)
         events = await lab.events()
         # The numbers jump before the missed midnight makes its first event.
@@ -315,6 +317,7 @@ async def test_a_recovery_follows_earlier_restores_and_can_be_taken_back(tmp_pat
             await loses_all_disks(lab)
             facts = await lab.verb("restore", tmp_path / backup, *words, "--yes")
             await lab.start()
+            await resumed(lab)
             await lab.trade(6)
             if facts["recovery"]["lost_events"]:
                 await lab.verb("confirm-restore", "--yes")
@@ -365,6 +368,7 @@ async def test_a_recovery_leaves_out_what_a_rescue_has_lost(tmp_path):
             shutil.rmtree(data / f"node-{node}")
             await lab.verb("rescue", data / "node-1", "--as", node, "--yes", "--force")
         await lab.start()
+        await resumed(lab)
         await lab.trade(6)
         await lab.verb("confirm-restore", "--yes")
         end, events = await lab.flush(), await lab.events()
@@ -386,6 +390,7 @@ async def test_the_parts_of_a_rehearsal_are_no_moment_of_the_exchange(tmp_path):
         real = data.rename(tmp_path / "real")
         await lab.verb("restore", tmp_path / "thursday", "--time", "latest", "--yes")
         await lab.start()
+        await resumed(lab)
         await lab.trade(6)
         await lab.flush()
         sunday = local_time(system.time_ns()).isoformat()

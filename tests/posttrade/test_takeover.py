@@ -11,6 +11,7 @@ from contextlib import asynccontextmanager
 import pytest
 from archive_lab import NODES, archive_lab, invoke
 from notification_lab import Receiver
+from support.lost_history import resumed
 from support.store_check import assert_equals_events
 
 from replicated_exchange.cluster.confirmed_losses import confirming_reason
@@ -197,6 +198,7 @@ async def test_the_real_exchange_takes_its_destinations_back(tmp_path, outside, 
         await lab.stop()
         async with rehearsal(lab, backup):
             await lab.verb("confirm-restore", "--yes")  # a lone own archive needs none at the close
+            await lab.verb("market", "open")
             await lab.trade(9)
             await waiting(lab, ())
             if slip != "archive behind":
@@ -237,6 +239,7 @@ async def test_a_rehearsal_writes_nothing_where_there_are_no_later_events(tmp_pa
         await lab.stop()
         files = stored(lab)
         async with rehearsal(lab, backup):
+            await resumed(lab)
             await lab.trade(6)
             assert (await lab.attempt("archive", "flush", "--timeout", 3))[0] == 1
             for problem in (await waiting(lab, parts)).values():
@@ -265,6 +268,7 @@ async def test_a_recovery_names_a_restore_that_nobody_has_confirmed(tmp_path):
         await lab.flush()
         kept = (await lab.verb("backup", tmp_path / "backup"))["event_seq"]
         await restore_in_place(lab, tmp_path / "backup")
+        await resumed(lab)
         await lab.trade(3)
         await lab.flush()
         await lab.stop()

@@ -11,6 +11,7 @@ from itertools import count
 
 import pytest
 from support.embedded import new_embedded_exchange
+from support.lost_history import reopened
 from support.web_lab import WebLab
 
 from replicated_exchange.cluster.server.http_library import aiohttp
@@ -159,6 +160,7 @@ async def test_debts_and_loans_survive_the_loss_of_all_disks(tmp_path, new_store
         assert "NO LEDGER" not in await venue.typed("restore", backup, "--yes")
         await venue.start()
         assert await venue.views() == original
+        await reopened(venue)
         await venue.settle_a_day()
         assert "have not settled" in await venue.typed(*WITHDRAWAL, code=1)
         assert (await venue.verb("clearing", "check"))["is_ok"]

@@ -30,6 +30,7 @@ from replicated_exchange.harness.whole.partitions.world import (
 from replicated_exchange.harness.whole.world import BETWEEN_S
 from replicated_exchange.oms import events as e
 from replicated_exchange.oms.commands import CommandKind
+from replicated_exchange.oms.events.codes import LOSS_REASON
 from replicated_exchange.oms.events.table import decode
 from replicated_exchange.protocols.event_positions import partition_of
 
@@ -187,9 +188,19 @@ async def restore_a_partition(
             if isinstance(each, RecoveringMember):
                 await each.rejoin(part)
         await world.until_relayed()
+        await part.operate("recovery confirm-restore --yes --leave-out all")
+        await _end_the_call(part)
+        await world.until_relayed()
         world.is_in_doubt = False
         world.mornings += 1
     world.counts[f"restores: {'another partition' if part.number else 'home'}"] += 1
+
+
+async def _end_the_call(part: Partition) -> None:
+    listings = (await part.exchange.leading_node()).state.listings.values()
+    assert all(each.trading_state != e.TradingState.TRADING for each in listings), "it has no call"
+    if called := [each.symbol for each in listings if each.trading_reason == LOSS_REASON]:
+        await part.operate(f"market open {' '.join(called)}")
 
 
 async def _until_made_again(world: Partitioned, name: str, before: object) -> None:

@@ -215,6 +215,7 @@ async def test_a_site_with_empty_disks_gets_its_records_from_a_backup(tmp_path):
         await east.destroy()
         await typed(west, "promote --yes")
         assert (await records(west))["trades"] == original["trades"]
+        await typed(west, "recovery confirm-restore --yes")
         await settle(west)
         assert await owed(west) == 41
 
@@ -252,6 +253,7 @@ async def test_the_old_site_undoes_its_lost_events_and_catches_up(tmp_path, is_l
             west.spawn("posttrade")
         assert await records(east) == (found := await records(west))
         assert found["names"] - {"after the backup"} == {"old", "new"}
+        await typed(west, "recovery confirm-restore --yes")
         await typed(east, "promote --planned")
         await settle(east)
         assert await owed(east) == 42 + is_late

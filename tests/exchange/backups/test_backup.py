@@ -21,6 +21,7 @@ from support.embedded import (
     EmbeddedExchange,
     started,
 )
+from support.lost_history import resumed
 
 from replicated_exchange.clients.fix_client import FixClient
 from replicated_exchange.cluster.snapshots.rebuild import rebuild
@@ -171,6 +172,7 @@ async def test_restored_elsewhere_it_is_what_the_exchange_was_at_that_event(
             book = await get_json(market_data, f"/book/{symbol}?depth=1000")
             orders = [sum(level["orders"] for level in book[side]) for side in ("bids", "asks")]
             assert orders == [bids, asks]
+        await resumed(exchange)
         ledger = Ledger("CLIENT1")
         address = exchange.config.fix_address("CLIENT1")
         client = FixClient(address, "CLIENT1", ledger.receive, reset_numbers=True)
@@ -242,6 +244,7 @@ async def test_five_nodes_become_three_and_clients_go_on(tmp_path: Path) -> None
     data.rename(tmp_path / "data.before")
     restore(three, tmp_path / "backup")
     async with started(EmbeddedExchange(load(three))) as exchange:
+        await resumed(exchange)
         await client.wait_logged_on(scaled(20))
         await trade(50)
         problems = await check_running(exchange, [ledger], None)

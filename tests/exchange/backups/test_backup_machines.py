@@ -15,6 +15,7 @@ from support.embedded import (
     EmbeddedExchange,
     new_embedded_exchange,
 )
+from support.lost_history import resumed
 from support.old_exchange import delete_events
 from support.web_lab import WebLab
 
@@ -142,6 +143,7 @@ async def test_history_survives_damage_and_a_restore_in_place(tmp_path):
         words = ("restore", tmp_path / "of volumes", "--process", WEB, "--process", MARKET_DATA)
         await machines.type(apart, *words, "--yes")
         await machines.start()
+        await resumed(nodes)
         await machines.shows([10, 2], 100.5)
 
         await machines.type(nodes, "market", "end-day")

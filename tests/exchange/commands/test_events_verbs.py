@@ -19,6 +19,7 @@ from support.embedded import (
     embedded_exchange,
     started,
 )
+from support.lost_history import resumed
 from support.ouch_trader import trade
 
 from replicated_exchange.cluster.reader import EventReader
@@ -120,6 +121,7 @@ async def test_the_consumer_of_the_guide_continues_and_notices_a_restore(tmp_pat
     await local.output("restore", str(tmp_path / "backup"), "--yes")
     async with started(EmbeddedExchange(local.config)) as restored:
         _, restored_s = await EventReader("test", node_addresses(local.config)).ask("restored_s")
+        await resumed(restored)
         await trade(restored, "OUCH2", "CLIENT2", 1, restored_s)
         await restored.output("market", "halt")
         assert "the exchange was restored or rescued" in await consume()

@@ -42,6 +42,7 @@ async def test_an_empty_machine_serves_the_customers_of_a_backup(tmp_path):
         exchange.spawn("posttrade")
         await ann.moves_to(site.web)
         await exchange.verb("recovery", "confirm-restore", "--yes")
+        await exchange.verb("market", "open")
         await ann.goes_on(seller)
         await ann.cannot_sign_up_again()
         await Customer(site.web, site.inbox, pushes, "c@example.test").sign_up()

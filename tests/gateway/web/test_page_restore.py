@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 from support.browser_lab import expect, log_in, opened
+from support.lost_history import resumed
 from support.web_lab import web_lab
 
 from replicated_exchange.exchange.config.settings import web_gateway_settings
@@ -40,5 +41,6 @@ async def test_the_page_drops_a_lost_fill_and_shows_its_order_as_open_again(tmp_
         token_key.write_bytes(key)  # with a new key the page would start again at the login
         await lab.exchange.start()
         await shows(1, 0)
+        await resumed(lab)
         await enter(bob, "SELL")
         await shows(0, 1)

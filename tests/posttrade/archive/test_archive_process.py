@@ -125,6 +125,7 @@ async def test_an_archive_replays_every_moment_and_outlives_a_restore(tmp_path):
         shutil.copytree(early, (data / FILE_NAME).parent)
         await lab.start()
         await lab.verb("confirm-restore", "--yes")
+        await lab.verb("market", "open")
         await lab.trade(30)
         end = await lab.flush()
         state_hash = await lab.state_at(end)

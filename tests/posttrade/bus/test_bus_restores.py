@@ -46,6 +46,8 @@ async def test_a_restore_is_announced_and_a_reset_is_refused(tmp_path, kafka_ser
         await day.operate("restore", tmp_path / "backup", "--yes")
         before = len(committed(kafka_server.address, prefix))
         await day.start()
+        await day.operate("market", "open")
+        await day.operate("market", "open")  # ends the call
         await day.trade(100)
         await day.until("kafka", lambda status: "later_events" in status, "waits")
         assert len(committed(kafka_server.address, prefix)) == before
@@ -71,6 +73,8 @@ async def test_a_restore_is_announced_and_a_reset_is_refused(tmp_path, kafka_ser
         await day.operate("restore", tmp_path / "close", "--yes")
         before = len(committed(kafka_server.address, prefix))
         await day.start()
+        await day.operate("market", "open")
+        await day.operate("market", "open")
         await day.trade(50)
         await day.until("kafka", lambda status: "later_events" in status, "waits")
         assert len(committed(kafka_server.address, prefix)) == before
