@@ -87,6 +87,8 @@ class NewCommand(NamedTuple):
     substitute: Callable[[Command], Command] | None = None
     """Returns a command of the earlier rules that rejects the request. A gateway's commands need
     one, because a node cannot refuse one of them without refusing the gateway."""
+    is_known: Callable[[Any], bool] = lambda service: False
+    """Whether the state shows that all nodes know the command, although the rules are earlier."""
 
 
 class ServiceAccess:

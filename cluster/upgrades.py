@@ -118,7 +118,9 @@ class Upgrades:
     def _newer(self, command: Command, rules: int) -> NewCommand | None:
         given = given_command(command)
         new = self._new_commands.get(given[0])
-        return new if new and new.since > rules and len(given) > new.earlier_fields else None
+        if new is None or new.since <= rules or len(given) <= new.earlier_fields:
+            return None
+        return None if new.is_known(self._replica.service) else new
 
     def _admitted(self, command: Command, rules: int) -> Command:
         if (new := self._newer(command, rules)) is None:

@@ -259,7 +259,7 @@ COMMANDS = {
     "records store rebuild": ("replicated_exchange.exchange.commands.records.store", "Set the store aside, so that it is written again."),
     "records store status": ("replicated_exchange.exchange.commands.records.store", "Show where the store is, and which events and days it has."),
     "recovery": ("replicated_exchange.exchange.command_tree", "Check stored data, and recover from a loss."),
-    "recovery confirm-restore": ("replicated_exchange.exchange.commands.recovery.confirm_restore", "Confirm the loss of later events after a restore or a rescue."),
+    "recovery confirm-restore": ("replicated_exchange.exchange.commands.recovery.confirm_restore", "Book again what a restore has undone, and confirm the loss."),
     "recovery end-quarantine": ("replicated_exchange.exchange.commands.recovery.quarantine", "Carry out quarantined commands again from now on."),
     "recovery quarantine": ("replicated_exchange.exchange.commands.recovery.quarantine", "Let the nodes reject a command that stops them all."),
     "recovery replay": ("replicated_exchange.exchange.commands.cluster.inspection", "Rebuild a state from the folder of a node, or from an archive."),

@@ -1,4 +1,4 @@
-"""The controls that a restore or a rescue takes back, and how an operator repeats them."""
+"""The kinds of changes that a restore or a rescue takes back. lost_list.py names each change."""
 
 from __future__ import annotations
 
@@ -6,6 +6,8 @@ from collections.abc import Collection
 from typing import Final
 
 UNDONE: Final = {
+    "payments": "payments",
+    "venue_fills": "fills at venues",
     "revocations": "revocations of users, keys, invitation codes, sessions and roles",
     "kill_switches": "kill switches",
     "statuses": "statuses and halts",
@@ -16,18 +18,11 @@ UNDONE: Final = {
 }
 """By their names in --json."""
 
-_NUMBERS: Final = (
-    "No number is used again: those of events, orders, trades and feed messages jump ahead, and "
-    "clients that resume in the lost part are refused."
-)
 _OF_PARTITION: Final = {
-    "local_changes": "halts, kill switches, corporate actions and busts in its instruments"
+    "local_changes": "deliveries, halts, kill switches, corporate actions and busts in its "
+    "instruments"
 }
 """A further partition gets the common data and the stops from the others again."""
-_FINDINGS: Final = (
-    "If a KYC provider is connected, have it send its results since then again BEFORE any payout: "
-    "its findings in the lost events are gone, and nothing names their accounts."
-)
 _NOTIFICATIONS: Final = (
     "The notification settings are restored too: deleted or paused webhooks and mail addresses are "
     "active again, and renewed secrets have their old values. Check `exchange users notifications "
@@ -45,17 +40,13 @@ def undone_warning(
 ) -> str:
     """The sentences for an operator. `since` names the point to which the exchange returns, and
     `folders` are those that a restore creates."""
-    if partition:
-        return (
-            f"UNDONE in partition {partition} since {since}: {'; '.join(_OF_PARTITION.values())}. "
-            "Repeat them BEFORE its relays start. It takes no orders until they have compared its "
-            f"cash with all other partitions.\n{_NUMBERS}"
-        )
+    what = "; ".join((_OF_PARTITION if partition else UNDONE).values())
+    where = f" in partition {partition}" * bool(partition)
     controls = (
-        f"UNDONE since {since}: {'; '.join(UNDONE.values())}. Repeat them BEFORE trading resumes: "
-        f'start only the nodes, and follow "{runbook}" in docs/operate/runbooks.md.'
+        f"UNDONE{where} since {since}: {what}. `exchange recovery confirm-restore` repeats what it "
+        f'lists. For the rest, follow "{runbook}" in docs/operate/runbooks.md.'
     )
-    return "\n".join([controls, _FINDINGS, *warnings_of(folders), _NUMBERS])
+    return "\n".join([controls, *warnings_of(folders)])
 
 
 def undone_facts(

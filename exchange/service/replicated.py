@@ -152,6 +152,9 @@ class ExchangeService(Service):
         int(CommandKind.RELEASE_PARTITION): NewCommand(6),
         int(CommandKind.SET_LIMIT_SHARES): NewCommand(6),
         int(CommandKind.END_QUARANTINE): NewCommand(7),
+        int(CommandKind.BOOK_AGAIN): NewCommand(  # a restored backup has the rules of its release
+            7, is_known=lambda service: bool(service.state.lost_history.gaps)
+        ),
     }
     commands = SUBMITTED_COMMANDS
     void_command = int(CommandKind.QUERY_ACCOUNT), "", 0, ""  # no session has this name

@@ -31,6 +31,17 @@ class ReverseBooking(NamedTuple):
     force: bool
 
 
+class BookAgain(NamedTuple):
+    """Operator command: book the `payments` that a restore, a rescue or a promotion has lost, each
+    once and whatever the account can afford. They are rows of LostPayment
+    (oms/operators/lost_payments.py). The lost events in `left_out` are never repeated. Answered by
+    AccountBooked or CommandRefused."""
+
+    kind: int
+    payments: tuple[tuple[int, int, int, str, int, str, int, int, str, int, str, str], ...]
+    left_out: tuple[int, ...]
+
+
 class SetPaymentLimit(NamedTuple):
     """Operator command: set the value above which a deposit, a withdrawal, a transfer or a delivery
     needs `force`, in 1/10,000. 0 is no limit."""

@@ -62,11 +62,15 @@ def check_transfer(state: ExchangeState, command: Command) -> None:
     refuse_if(refusal_by_limit(state, command))
 
 
+def transfer_note(direction: str, reference: str, note: str) -> str:
+    """The note of one half of a transfer."""
+    return direction + f", reference {reference}" * bool(reference) + f": {note}" * bool(note)
+
+
 def transfer_assets(state: ExchangeState, command: Command) -> list[Event]:
     """Shares take their average cost with them, so neither account realizes a result."""
     asked, ledger = TransferAssets(*command[:7]), ledger_of(state)
     first, reference = state.bookings.last_number + 1, reference_in(command)
-    named = f", reference {reference}" if reference else ""
     remember(state, command)
     security, cost = ledger.securities.get(asked.symbol), 0
     if security is not None:
@@ -74,12 +78,12 @@ def transfer_assets(state: ExchangeState, command: Command) -> list[Event]:
         cost = share(held.cost, asked.quantity, held.quantity)
     events: list[Event] = []
     for name, sign, other_half, words in (
-        (asked.source, -1, first + 1, f"to {asked.target}{named}"),
-        (asked.target, 1, first, f"from {asked.source}{named}"),
+        (asked.source, -1, first + 1, f"to {asked.target}"),
+        (asked.target, 1, first, f"from {asked.source}"),
     ):
         delivery = None if security is None else (security, sign * asked.quantity, sign * cost)
         moved = BookingReason.TRANSFER, sign * asked.amount, delivery
-        note = f"{words}: {asked.note}" if asked.note else words
+        note = transfer_note(words, reference, asked.note)
         account = ledger.accounts[name]
         events += book_reversibly(state, account, *moved, other_half=other_half, note=note)
     if security is None:

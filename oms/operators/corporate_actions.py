@@ -19,6 +19,7 @@ from replicated_exchange.oms.handlers.accounts import RefusedError
 from replicated_exchange.oms.operators.clearing import corrects_shares_of
 from replicated_exchange.oms.operators.declaration import UNITS_OF_A_LOOK, OperatorCommand, Sender
 from replicated_exchange.oms.operators.indices import counts_shares_of
+from replicated_exchange.oms.operators.lost_payments import LostPayment
 from replicated_exchange.oms.operators.payout_survey import after_survey, survey_payouts
 from replicated_exchange.oms.price import decimal_text, money_text
 from replicated_exchange.oms.state.exchange_state import ExchangeState
@@ -128,6 +129,8 @@ def _names_shares_of(waiting: Command, symbol: str) -> bool:
     match waiting:
         case CommandKind.ADJUST_POSITIONS, rows, *_:
             return any(row[1] == symbol for row in rows)
+        case CommandKind.BOOK_AGAIN, rows, _:
+            return any(LostPayment(*row).symbol == symbol for row in rows)
         case (
             (CommandKind.BUY_IN | CommandKind.SELL_OUT | CommandKind.LOCATE_SHARES, _, named, *_)
             | (CommandKind.LEND_SHARES, _, _, named, *_)

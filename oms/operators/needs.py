@@ -27,6 +27,7 @@ _BY_KIND: Final[dict[int, Needs]] = {
     Kind.ADD_REFERENCE_DATA: Needs(_SOME),
     Kind.ADJUST_POSITIONS: Needs(_SOME),
     Kind.TRANSFER_ASSETS: Needs(_SOME),
+    Kind.BOOK_AGAIN: Needs(_SOME),
     Kind.REVERSE_BOOKING: Needs(_SOME),
     Kind.SET_ACCOUNT_TYPES: Needs(_SOME),
     Kind.ADD_TEAMS: Needs(_SOME),

@@ -6,7 +6,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any, Final
 
-from replicated_exchange.oms.operators import routing
+from replicated_exchange.oms.operators import lost_payments, routing
 from replicated_exchange.oms.operators.fair_access import access_facts
 from replicated_exchange.oms.operators.identifiers import currency_on, identifiers_page
 from replicated_exchange.oms.operators.kyc import kyc_facts, kyc_page
@@ -150,6 +150,8 @@ OPERATOR_QUERIES: Final[dict[str, Callable[..., Any]]] = dict(
         catalog.DIVIDENDS.answered_by(dividends_page),
         catalog.PAYMENT.answered_by(payment_facts),
         catalog.PAYMENT_LIMIT.answered_by(lambda state: state.payments.limit),
+        catalog.LOST_PAYMENTS.answered_by(lost_payments.standings),
+        catalog.LEFT_OUT.answered_by(lost_payments.left_out_among),
         catalog.INSTRUMENTS.answered_by(instruments_page),
         catalog.IDENTIFIERS.answered_by(identifiers_page),
         catalog.POSITIONS.answered_by(positions_page),

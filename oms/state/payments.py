@@ -23,7 +23,8 @@ class Payments:
         self.limit = 0
         """A larger payment needs `force`. 0 is no limit."""
         self.references: dict[bytes, tuple[bytes, int]] = {}
-        """By reference: the digest of the command's values, and the number of its booking."""
+        """By reference: the digest of the command's values, and the number of its booking. The
+        lost events that were booked again or left out have keys here too."""
         self.recent: dict[bytes, tuple[int, int]] = {}
         """By accounts, asset and amount, or by a reference in small letters: the time and the
         number of the latest such booking."""

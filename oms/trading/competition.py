@@ -24,6 +24,7 @@ from replicated_exchange.oms.trading.bookings import book
 from replicated_exchange.oms.trading.kill_switch import put_status
 from replicated_exchange.oms.trading.work import Piece, begin_job, room_left, spend, step_of
 
+START_NOTE: Final = "start of round "
 _UNTIL_THE_NEXT_ROUND: Final = 2**63 - 1
 _STATUS_UNITS: Final = 40
 _BOOKING_UNITS: Final = 30
@@ -106,7 +107,7 @@ def book_start(
     """Give a team without open orders the cash and the shares of the start of round `number`,
     changing at most `most` positions. Return the events, and whether all are done."""
     account, competition = ledger.accounts[name], state.competition
-    note, start = f"start of round {number}", dict(competition.shares)
+    note, start = f"{START_NOTE}{number}", dict(competition.shares)
     amount = competition.cash - account.cash
     reason = BookingReason.DEPOSIT if amount > 0 else BookingReason.WITHDRAWAL
     events = book(state, account, reason, amount, note=note)

@@ -58,6 +58,13 @@ def payment_in(command: Command) -> Payment | None:
     return None
 
 
+def payments_in(command: Command) -> list[Payment]:
+    """The same, or the rows of an AdjustPositions."""
+    if command[0] == CommandKind.ADJUST_POSITIONS:
+        return _deliveries(command[1])
+    return [payment] if (payment := payment_in(command)) else []
+
+
 def reference_in(command: Command) -> str:
     """The reference of a payment or a delivery; "" if it has none, and for other commands."""
     place = _REFERENCE_AT.get(command[0], len(command))
@@ -116,6 +123,11 @@ def refusal_by_reference(state: ExchangeState, command: Command) -> str:
             f"reference {reference!r} has other values in {booking}: check the values, or choose "
             "a new reference"
         )
+    if (known := state.payments.references.get(_closed_key(reference))) is not None:
+        return (
+            f"the deliveries with reference {reference!r} were lost and are booked again, up to "
+            f"booking {known[1]}: import only rows that the statements lack, with a new reference"
+        )
     for number, proposal in state.proposals.pending(state.last_time_ns):
         waiting = proposal.command
         if has_same_reference(command, waiting) and _identity(waiting)[1] != content:
@@ -124,6 +136,26 @@ def refusal_by_reference(state: ExchangeState, command: Command) -> str:
                 "reject that change, or choose a new reference"
             )
     return ""
+
+
+def is_booked(state: ExchangeState, command: Command) -> bool:
+    """Whether the command's reference is booked, with these values."""
+    return refusal_by_reference(state, command).endswith(NOTHING_NEW)
+
+
+def is_import_started(state: ExchangeState, reference: str) -> bool:
+    """Whether some part of a file with this reference was booked recently."""
+    return digest_of(reference.casefold()) in state.payments.recent
+
+
+def close_import(state: ExchangeState, reference: str) -> None:
+    """Refuse every part of a file from now on: its bookings do not show how it was divided. Call it
+    just before a lost delivery is booked again."""
+    state.payments.keep_reference(_closed_key(reference), b"", state.bookings.last_number + 1)
+
+
+def _closed_key(reference: str) -> bytes:
+    return digest_of(reference, None)
 
 
 def _reversal_of(state: ExchangeState, number: int) -> int:
@@ -165,7 +197,7 @@ def refusal_by_limit(state: ExchangeState, command: Command) -> str:
     payment, limit = payment_in(command), state.payments.limit
     if not limit or any(command[_REFERENCE_AT[command[0]] + (1 if payment else 3) :]):
         return ""
-    for each in [payment] if payment else _deliveries(command[1]):
+    for each in payments_in(command):
         if (value := _value_of(state, each)) > limit:
             shares = "" if payment else f" ({each.amount:,} {each.symbol} for {each.account})"
             return (

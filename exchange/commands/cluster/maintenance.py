@@ -184,6 +184,7 @@ def rescue(
         stopped,
     )
     from replicated_exchange.exchange.backups.later_history import better_than, told_by_witness
+    from replicated_exchange.exchange.backups.lost_list import undone_after
     from replicated_exchange.exchange.backups.process_folders import folders_ahead, is_rescued
     from replicated_exchange.exchange.service.replicated import ExchangeService
 
@@ -205,6 +206,9 @@ def rescue(
             streams.echo(line, err=wants_json())
         for line in folders_ahead(config.data_dir, survivor.committed_event_seq):
             streams.echo(line, err=wants_json())
+        undone = undone_after(config, survivor.cluster_id, survivor.event_seq, survivor.time_ns)
+        for line in undone.lines(config.trading_day.time_zone):
+            streams.echo(line, err=wants_json())
         outside, better = announce_takeover(config), list(better_than(config, survivor))
         told, is_running = told_by_witness(config, survivor.cluster_id, survivor.event_seq)
         for line in (*better, *told):
@@ -219,6 +223,7 @@ def rescue(
         term = make_member(ExchangeService, survivor, node_id, target, is_rescued)
     made = {"gateway_event_seq": passed, "made": str(target), "as": node_id, "made_term": term}
     facts = asdict(survivor) | made | undone_facts(*_UNDONE, partition=partition) | outside
+    facts |= undone.facts()
     del facts["voters"], facts["gaps"]
     report(facts, f"created {target}: node {node_id}, starting in term {term}")
 

@@ -1,8 +1,12 @@
-"""confirm-restore: let the destinations outside the data folder follow this exchange."""
+"""confirm-restore: repeat what a loss of history has undone, and let the exchange continue."""
 
 from __future__ import annotations
 
-from typing import Any, Final
+import re
+from collections.abc import Mapping, Sequence
+from contextlib import ExitStack
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, Final
 
 import click
 
@@ -11,8 +15,14 @@ from replicated_exchange.cluster.errors import ClientRefused
 from replicated_exchange.cluster.gaps import SHARD_NUMBERS, Gap
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.exchange import streams
-from replicated_exchange.exchange.commands.nodes import act_or_fail, ask, reason
+from replicated_exchange.exchange.commands.nodes import (
+    act_or_fail,
+    ask_one,
+    end_if_waiting,
+    reason,
+)
 from replicated_exchange.exchange.commands.options import (
+    PATH,
     Failed,
     acting_verb,
     cli,
@@ -22,12 +32,17 @@ from replicated_exchange.exchange.commands.options import (
 )
 from replicated_exchange.exchange.commands.partition_turns import facts_of_each, home_last
 from replicated_exchange.exchange.commands.records.events import event_reader
+from replicated_exchange.exchange.commands.recovery.backup import EXISTING, key_option, keys_in
 from replicated_exchange.exchange.config.file import Config
-from replicated_exchange.exchange.output import joined, report, say, wants_json, warn
+from replicated_exchange.exchange.output import counted, joined, report, say, wants_json, warn
 from replicated_exchange.exchange.records.posttrade_status import post_trade_status
 from replicated_exchange.oms.operators.confirmations import CONFIRMING
 from replicated_exchange.oms.queries import catalog
 
+if TYPE_CHECKING:
+    from replicated_exchange.exchange.backups.lost_copies import Places
+
+_ALL: Final = "all"
 _LOOK_EVERY_S: Final = 0.2
 _PATIENCE_S: Final = 20.0
 _WATCHED_S: Final = 2.0
@@ -38,70 +53,225 @@ _OUTSIDE: Final = ("store", "clearing", "kafka", "archive", "notifications")
 Parts = dict[str, dict[str, Any]]
 
 
-@acting_verb(cli, "recovery confirm-restore", "exchange recovery confirm-restore")
-@yes_option
-def confirm_restore(config: Config, yes: bool) -> None:
-    """Confirm the loss of later events after a restore or a rescue.
+def _events_or_all(_: click.Context, __: click.Parameter, said: Sequence[str]) -> list[str]:
+    words = [word.strip() for each in said for word in each.split(",")]
+    if wrong := [each for each in words if not re.fullmatch(f"{_ALL}|[0-9]{{1,19}}", each)]:
+        raise click.BadParameter(f"{wrong[0]!r} is neither the number of an event nor `{_ALL}`")
+    return words
 
-    Until then the post-trade process writes nothing to PostgreSQL, Kafka, the archive, webhooks
-    and mail. This command shows what each destination would lose, and lets all of them continue.
-    It refuses while another exchange writes there. Run it only on the real exchange, never in a
-    rehearsal. See docs/reference/restores.md.
+
+@acting_verb(cli, "recovery confirm-restore", "exchange recovery confirm-restore")
+@click.option("--list", "only_lists", is_flag=True, help="Only show what was undone.")
+@click.option(
+    "--from",
+    "named",
+    type=EXISTING,
+    multiple=True,
+    metavar="PATH",
+    help="Also read this copy: a later backup, an archive, or a folder with old data; repeatable.",
+)
+@click.option(
+    "--include",
+    type=PATH,
+    multiple=True,
+    metavar="DATA",
+    envvar="EXCHANGE_BACKUP_INCLUDE",
+    show_envvar=True,
+    help="Another data folder of this exchange, which may have copies; repeatable.",
+)
+@key_option
+@click.option(
+    "--leave-out",
+    multiple=True,
+    metavar="EVENT",
+    callback=_events_or_all,
+    help="Never repeat this event of the list, or `all` of them; repeatable.",
+)
+@yes_option
+def confirm_restore(
+    config: Config,
+    only_lists: bool,
+    named: tuple[Path, ...],
+    include: tuple[Path, ...],
+    key: Path | None,
+    leave_out: list[str],
+    yes: bool,
+) -> None:
+    """Book again what a restore has undone, and confirm the loss.
+
+    Run it after a restore, a rescue, a promotion with a loss, or the release of a partition. It
+    lists the lost payments, fills at venues, kill switches, halts, revocations and KYC findings
+    that any copy shows, asks, and repeats each of them once. Then the market reopens, and payouts,
+    routers and the destinations of the post-trade process continue. Run it only on the real
+    exchange, never in a rehearsal. See docs/reference/restores.md.
     """
     _check_site(config)
+    with reraised(ClientRefused, Failed):
+        turns = _turns(config, named, include, key)
+        left_out = _chosen(turns, leave_out)
+        for turn in turns:
+            turn.show(left_out)
+        if only_lists:
+            report(_facts(config, turns))
+            return
+        for turn in turns:
+            turn.look_at_destinations()
+        due = [each for each in turns if each.gaps or each.has_work(left_out)]
+        if due:
+            _ask(due, left_out, yes=yes)
+        waiting = [number for turn in due for number in turn.book_again(left_out)]
+    then = ". Then repeat this command" + ", to confirm the loss" * any(each.gaps for each in due)
+    end_if_waiting(waiting, then, **({} if config.partitions else _facts(config, turns)))
     own_reason = reason()
-    done = {each.partition: _confirm(each, own_reason, yes=yes) for each in home_last(config)}
-    lines = (config.of_partition(number).labelled(text) for number, (_, text) in done.items())
-    report(facts_of_each(config, {number: facts for number, (facts, _) in done.items()}), *lines)
-    left = [
-        config.of_partition(number).full_name(name)
-        for number, (facts, _) in done.items()
-        for name in facts["still_waiting"]
-    ]
-    if left:
+    lines = [each.config.labelled(each.confirm(own_reason)) for each in turns]
+    report(_facts(config, turns), *lines)
+    if left := [each.config.full_name(name) for each in turns for name in each.still_waiting]:
         say(f"{joined(left)} still waited after {_PATIENCE_S:.0f} s: see `exchange status`")
         raise click.exceptions.Exit(1)
 
 
-def _confirm(config: Config, own_reason: str, *, yes: bool) -> tuple[dict[str, Any], str]:
-    """Confirm for the post-trade process of one partition. Returns the facts and a sentence."""
-    with reraised(ClientRefused, Failed):
-        losses = system.run(event_reader(config, None).gaps())
-        latest = [gap for gap in losses if gap.kept or not config.partition][-1:]
-        parts, unknown = _parts_at_rest(config, latest[0].resumed if latest else 1)
-    waiting = {name: part["later_events"] for name, part in parts.items() if "later_events" in part}
-    for name in unknown:
-        cause = parts[name]["problem"] or "it has not reached its destination yet"
-        warn(f"it is not known what {name} would lose, and a confirmation covers it too: {cause}")
-    gaps = {Gap(*each["gap"]) for each in waiting.values()}.union(latest if unknown else ())
-    if any(not each["is_of_copy"] for each in waiting.values()):
-        gaps.update(latest)  # a part that has lost its later events would wait for this one next
-    gaps.update(Gap(*each) for each in ask(config, catalog.LOST_HISTORY)["unconfirmed"])
-    facts = {"confirmed": sorted(gaps), "destinations": waiting, "unknown": unknown}
-    if not gaps:
-        return facts | {"still_waiting": []}, "no destination waits for a confirmation"
-    for name, each in waiting.items():
-        streams.echo(config.labelled(f"{name}: {each['text']}"), err=wants_json())
-    if advancing := [name for name, each in waiting.items() if each.get("is_advancing")]:
-        raise Failed(
-            f"nothing was confirmed: another exchange still writes to the destination of "
-            f"{joined(advancing)}. If this is a rehearsal, stop it, and restore with --as-copy. "
-            "Otherwise stop the other exchange, and repeat this command after 20 s"
+def _turns(
+    config: Config, named: Sequence[Path], data_folders: Sequence[Path], key: Path | None
+) -> list[_Turn]:
+    """Read all copies. A path that has none is a mistake, which must not pass for an empty list."""
+    from replicated_exchange.exchange.backups.containers import as_folder
+    from replicated_exchange.exchange.backups.lost_copies import SINGLE_FILES, Places
+    from replicated_exchange.exchange.backups.manifest import BackupError
+
+    with reraised(BackupError, Failed), ExitStack() as stack:
+        paths = (each.parent if each.name in SINGLE_FILES else each for each in named)
+        folders = [stack.enter_context(as_folder(each, keys_in(key), None)) for each in paths]
+        turns = [_Turn(each, Places(folders, data_folders, key)) for each in home_last(config)]
+    lists = [each.rebooking.undone for each in turns if each.rebooking]
+    for path, folder in zip(named, folders, strict=True) if lists else ():
+        copies = [each for undone in lists for each in undone.copies if each.is_in(folder)]
+        if not any(each.spans or not each.problem for each in copies):
+            found = copies[0].problem if copies else "no data of this exchange's history is there"
+            raise Failed(f"--from {path}: {found}. Name another copy. Nothing was confirmed")
+    return turns
+
+
+def _chosen(turns: Sequence[_Turn], words: Sequence[str]) -> set[int]:
+    lists = (each.rebooking.undone for each in turns if each.rebooking)
+    listed = {item.event_seq for undone in lists for item in undone.items}
+    numbers = {int(each) for each in words if each != _ALL}
+    if unknown := sorted(numbers - listed):
+        raise click.UsageError(
+            f"--leave-out: event {joined(unknown)} is not in the list, which --list shows"
         )
-    streams.echo(
-        "The store keeps the rows of these events in tables aside_*, and the archive keeps its "
-        "parts. Consumers of Kafka, webhooks and mail are told that the events are void, which "
-        "cannot be taken back.",
-        err=wants_json(),
-    )
-    confirm(yes, "Is this the real exchange, and are these events lost?", "nothing was confirmed")
-    for gap in sorted(gaps):
-        click.get_current_context().meta["reason"] = confirming_reason(gap, own_reason)
-        act_or_fail(config, CONFIRMING, only=gap.resumed // SHARD_NUMBERS)
-    left = _still_waiting(config)
-    continuing = [name for name in waiting if name not in left]
-    text = f"confirmed; continuing: {joined(continuing)}" if continuing else "confirmed"
-    return facts | {"still_waiting": left}, text
+    return listed if _ALL in words else numbers
+
+
+def _ask(turns: Sequence[_Turn], left_out: set[int], *, yes: bool) -> None:
+    if any(each.destinations or each.unknown for each in turns):
+        streams.echo(
+            "The store keeps the rows of these events in tables aside_*, and the archive keeps its "
+            "segments. Consumers of Kafka, webhooks and mail are told that the events are void, "
+            "which cannot be taken back.",
+            err=wants_json(),
+        )
+    plans = (each.rebooking.plan(left_out) for each in turns if each.rebooking)
+    count = sum(item.is_open for plan in plans for item in plan.items)
+    what = f"should it repeat {counted(count, 'event')}" if count else "are these events lost"
+    confirm(yes, f"Is this the real exchange, and {what}?", "nothing was confirmed")
+
+
+def _facts(config: Config, turns: Sequence[_Turn]) -> Mapping[str, Any]:
+    return facts_of_each(config, {each.config.partition: each.facts() for each in turns})
+
+
+class _Turn:
+    """The steps for one partition. The list is that of its unconfirmed losses, or else of its
+    latest one, of which a copy may turn up later."""
+
+    def __init__(self, config: Config, places: Places) -> None:
+        from replicated_exchange.exchange.commands.recovery.book_again import Rebooking
+
+        self.config = config
+        held = ask_one(config, catalog.STATUS).get("lost_history", {})
+        losses = system.run(event_reader(config, None).gaps())
+        self._latest = [gap for gap in losses if gap.kept or not config.partition][-1:]
+        self.gaps = {Gap(*each) for each in held.get("unconfirmed", ())}
+        listed = sorted(self.gaps) or self._latest
+        cause = held.get("cause", "")
+        self.rebooking = Rebooking(config, listed, places, cause) if listed else None
+        self.destinations: Parts = {}
+        self.unknown: list[str] = []
+        self.still_waiting: list[str] = []
+        self._confirmed: list[Gap] = []
+        self._repeated: list[int] = []
+
+    def _echo(self, line: str) -> None:
+        streams.echo(self.config.labelled(line), err=wants_json())
+
+    def show(self, left_out: set[int]) -> None:
+        if self.rebooking is None:
+            self._echo("no events were lost")
+            return
+        zone = self.config.trading_day.time_zone
+        for line in self.rebooking.plan(left_out).lines(zone, is_whole=True):
+            self._echo(line)
+
+    def has_work(self, left_out: set[int]) -> bool:
+        return self.rebooking is not None and self.rebooking.has_work(left_out)
+
+    def look_at_destinations(self) -> None:
+        """Print what they would lose, and add the gaps for which they wait."""
+        latest = self._latest
+        parts, self.unknown = _parts_at_rest(self.config, latest[0].resumed if latest else 1)
+        waiting = {
+            name: one["later_events"] for name, one in parts.items() if "later_events" in one
+        }
+        self.destinations = waiting
+        for name in self.unknown:
+            why = parts[name]["problem"] or "it has not reached its destination yet"
+            warn(f"it is not known what {name} would lose, and a confirmation covers it too: {why}")
+        self.gaps.update(Gap(*each["gap"]) for each in waiting.values())
+        if self.unknown or any(not each["is_of_copy"] for each in waiting.values()):
+            self.gaps.update(latest)  # a consumer would wait for this one next
+        for name, each in waiting.items():
+            self._echo(f"{name}: {each['text']}")
+        if advancing := [name for name, each in waiting.items() if each.get("is_advancing")]:
+            raise Failed(
+                f"nothing was confirmed: another exchange still writes to the destination of "
+                f"{joined(advancing)}. If this is a rehearsal, stop it, and restore with "
+                "--as-copy. Otherwise stop the other exchange, and repeat this command after 20 s"
+            )
+
+    def book_again(self, left_out: set[int]) -> list[int]:
+        """Return the changes that wait for a second operator."""
+        if self.rebooking is None:
+            return []
+        self._repeated, waiting = self.rebooking.carry_out(left_out)
+        for each in self.rebooking.undone.items:
+            if each.has_obstacle:
+                text = f"NOT REPEATED: event {each.event_seq}, {each.text}: {each.standing}"
+                warn(self.config.labelled(text))
+        return waiting
+
+    def confirm(self, own_reason: str) -> str:
+        """Return the sentence of the result."""
+        repeated = [f"{counted(len(self._repeated), 'event')} repeated"] * bool(self._repeated)
+        if not self.gaps:
+            return "; ".join([*repeated, "nothing waits for a confirmation"])
+        for gap in sorted(self.gaps):
+            click.get_current_context().meta["reason"] = confirming_reason(gap, own_reason)
+            act_or_fail(self.config, CONFIRMING, only=gap.resumed // SHARD_NUMBERS)
+            self._confirmed.append(gap)
+        self.still_waiting = _still_waiting(self.config)
+        continuing = joined(name for name in self.destinations if name not in self.still_waiting)
+        return "; ".join(
+            [*repeated, "confirmed", *[f"continuing: {continuing}"] * bool(continuing)]
+        )
+
+    def facts(self) -> dict[str, Any]:
+        none: dict[str, Any] = {"lost": [], "copies": [], "unknown_after": []}
+        return {
+            **(self.rebooking.undone.facts() if self.rebooking else none),
+            **{"repeated": self._repeated, "confirmed": self._confirmed},
+            **{"destinations": self.destinations, "unknown": self.unknown},
+            "still_waiting": self.still_waiting,
+        }
 
 
 def _check_site(config: Config) -> None:

@@ -28,6 +28,7 @@ from replicated_exchange.protocols import soupbintcp
 
 RUNBOOKS = (Path(__file__).parents[3] / "docs/operate/runbooks.md").read_text()
 UNDONE = [
+    *("payments", "venue_fills"),
     *("revocations", "kill_switches", "statuses", "lowered_limits", "password_changes"),
     *("kyc_states", "erasures"),
 ]

@@ -1,0 +1,348 @@
+"""Finds the events that have had an effect outside the exchange, and how each is repeated. Pure.
+
+The numbers of events rise with time over all histories of an exchange (cluster/gaps.py). So the
+events of several lost histories and of the present one can be read as one sequence.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from enum import StrEnum
+from typing import Any, Final, NamedTuple
+
+from replicated_exchange.cluster.gaps import SHARD_NUMBERS
+from replicated_exchange.matching.types import BUY
+from replicated_exchange.oms.accounts.corporate_action_entitlements import ActionKind
+from replicated_exchange.oms.commands import Command, CommandKind, as_tuples
+from replicated_exchange.oms.events import (
+    AccountBooked,
+    BookingReason,
+    ChangeEnding,
+    Event,
+    EventKind,
+    OrderExecutedAway,
+    TradingState,
+)
+from replicated_exchange.oms.events.kyc import NO_ACCOUNT, KycState
+from replicated_exchange.oms.events.table import decode
+from replicated_exchange.oms.events.tasks import TaskStage
+from replicated_exchange.oms.handlers.bookings import transfer_note
+from replicated_exchange.oms.operators.lost_payments import (
+    REASONS,
+    LostPayment,
+    Standing,
+    origin_in,
+    transfer_in,
+)
+from replicated_exchange.oms.operators.table import command_text
+from replicated_exchange.oms.state.kyc import FINAL_STATES
+from replicated_exchange.oms.trading.competition import START_NOTE
+
+KINDS: Final = frozenset(
+    int(EventKind[name])
+    for name in """
+        ACCOUNT_BOOKED CORPORATE_ACTION_APPLIED EXCHANGE_RESTORED
+        ORDER_ROUTED ORDER_EXECUTED_AWAY EXECUTION_BUSTED
+        OPERATOR_ACTED COMMAND_REFUSED CHANGE_PROPOSED CHANGE_ENDED TASK_PROGRESSED
+        TRADING_ACTION KYC_STATE_SET KYC_FINDING_REPORTED
+    """.split()  # noqa: SIM905
+)
+_HALTS: Final = TradingState.HALTED, TradingState.EMERGENCY_CLOSED
+_MARKET: Final = "market"
+
+
+class Subject(StrEnum):
+    """In the order of the list."""
+
+    PAYMENT = "payment"
+    FILL = "fill at a venue"
+    STOP = "kill switch or halt"
+    REVOCATION = "revocation"
+    KYC = "KYC"
+
+
+class Found(NamedTuple):
+    """An event of KINDS. It is not certain if no copy shows that a majority had stored it."""
+
+    event_seq: int
+    time_ns: int
+    event: Event
+    is_certain: bool = True
+
+
+class Item(NamedTuple):
+    """Something that was undone. Its `payment` or its `command` repeats it."""
+
+    event_seq: int
+    time_ns: int
+    subject: Subject
+    text: str
+    is_certain: bool
+    payment: LostPayment | None = None
+    command: Command = ()
+    standing: str = Standing.OPEN
+
+    @property
+    def is_open(self) -> bool:
+        return self.standing == Standing.OPEN
+
+    @property
+    def has_obstacle(self) -> bool:
+        return self.standing not in tuple(Standing)
+
+
+def matters(event: Event) -> bool:
+    """For an event of KINDS. A dividend has a booking for each holder, which nobody must keep."""
+    if event[0] != EventKind.ACCOUNT_BOOKED:
+        return True
+    booked = AccountBooked(*event)
+    return booked.reason in REASONS and not booked.note.startswith(START_NOTE)
+
+
+def items_in(events: Sequence[Found], is_lost: Callable[[int], object]) -> list[Item]:
+    """The list for the events of one partition, which ascend. Those of the present history show
+    what operators have decided since."""
+    payments = _Payments(is_lost)
+    for each in events:
+        payments.take(each)
+    items = [*payments.items.values(), *_controls(events, is_lost)]
+    return sorted(items, key=lambda each: ([*Subject].index(each.subject), each.event_seq))
+
+
+def with_repetitions(items: Iterable[Item], present: Iterable[Found]) -> Iterator[Item]:
+    """Hold back each open payment that an operator may have repeated in the present history. One
+    booking there stands for at most one lost payment."""
+    items, payments = list(items), _Payments(lambda _: True)
+    for each in present:
+        if each.event[0] != EventKind.ACCOUNT_BOOKED or not origin_in(each.event[-1]):
+            payments.take(each)
+    references = {each.payment.reference for each in items if each.payment} - {""}
+    new: dict[Any, list[LostPayment]] = {}
+    for payment in (each.payment for each in payments.items.values()):
+        if payment and not (payment.is_fill or payment.reverses):
+            new.setdefault(payment.movement, []).append(payment)
+    for item in items:
+        lost, standing = item.payment, item.standing
+        if lost and standing not in (Standing.DONE, Standing.LEFT_OUT):
+            equal = new.get(lost.movement, [])
+            possible = (
+                each
+                for each in equal
+                if not each.reference or not (lost.reference or each.reference in references)
+            )
+            if lost.reference and any(each.reference == lost.reference for each in equal):
+                standing = Standing.DONE
+            elif standing == Standing.OPEN and (same := next(possible, None)):
+                equal.remove(same)
+                standing = (
+                    f"booking {same.number} is equal, and is taken for its repetition: if it is "
+                    "another payment, book this one by hand"
+                )
+        yield item._replace(standing=standing)
+
+
+class _Payments:
+    """Collects payments and fills, each once, by the event of its first booking."""
+
+    def __init__(self, is_lost: Callable[[int], object]) -> None:
+        self._is_lost = is_lost
+        self.items: dict[int, Item] = {}
+        self._history = 0
+        self._first_numbers: dict[int, int] = {}
+        """For each booking that repeats another one."""
+        self._named: dict[Any, tuple[int, int]] = {}
+        """The history and the number of each payment with a reference, and of each reversal."""
+        self._transfers: dict[str, tuple[str, str]] = {}
+        """The reference and the note of each command, by the note of its booking."""
+        self._children: set[int] = set()
+        self._converted: set[str] = set()
+        self._previous: AccountBooked | None = None
+
+    def take(self, found: Found) -> None:
+        event, is_lost = decode(found.event), self._is_lost(found.event_seq)
+        match event.kind:
+            case EventKind.EXCHANGE_RESTORED:
+                self._history = found.event_seq
+                self._children.clear()
+                self._converted.clear()
+            case EventKind.CORPORATE_ACTION_APPLIED if event.action != ActionKind.DIVIDEND:
+                self._converted.add(event.symbol)
+                if not is_lost:
+                    self.items = {n: self._unless_converted(one) for n, one in self.items.items()}
+            case EventKind.OPERATOR_ACTED if event.command[0] == CommandKind.TRANSFER_ASSETS:
+                note, reference, *_ = *event.command[6:], ""
+                words = transfer_note(f"to {event.command[2]}", reference, note)
+                self._transfers[words] = reference, note
+            case EventKind.ORDER_ROUTED if is_lost:
+                self._children.add(event.child_id)
+            case EventKind.ORDER_EXECUTED_AWAY if is_lost:
+                self._take_fill(found, event)
+            case EventKind.EXECUTION_BUSTED if is_lost and event.venue:
+                if self.items.pop(event.execution_seq, None) is None:
+                    text = f"bust of the fill of event {event.execution_seq} at {event.venue}"
+                    remedy = "repeat it with `exchange market routes bust` or `correct`"
+                    self.items[found.event_seq] = _item(found, Subject.FILL, text, standing=remedy)
+            case EventKind.ACCOUNT_BOOKED if is_lost:
+                if not self._is_second_half(event):
+                    self._take_booking(found, event)
+                self._previous = event
+
+    def _is_second_half(self, booked: AccountBooked) -> bool:
+        if booked.reason == BookingReason.TRANSFER:
+            return booked.reference < booked.number
+        first = self._previous
+        return (
+            first is not None
+            and booked.reason == first.reason == BookingReason.REVERSAL
+            and booked.account != first.account
+            and (booked.number, booked.reference) == (first.number + 1, first.reference + 1)
+            and (booked.amount, booked.quantity) == (-first.amount, -first.quantity)
+        )
+
+    def _take_booking(self, found: Found, booked: AccountBooked) -> None:
+        note, event_seq, number = origin_in(booked.note) or (booked.note, found[0], booked.number)
+        moved = booked.amount, booked.symbol, booked.quantity, booked.cost
+        lost = LostPayment(event_seq, number, booked.reason, booked.account, *moved)
+        if booked.reason == BookingReason.REVERSAL:
+            reverses = self._first_numbers.get(booked.reference, booked.reference)
+            lost = lost._replace(reverses=reverses)
+        elif booked.reason == BookingReason.TRANSFER:
+            target, reference, own = transfer_in(note)
+            reference, own = self._transfers.get(note, (reference, own))  # either may have a colon
+            lost = lost._replace(target=target, reference=reference, note=own)
+        elif booked.reason == BookingReason.CORRECTION:
+            lost = lost._replace(note=note)
+        else:
+            lost = lost._replace(reference=note)
+        history = self._history
+        if name := lost.reference or lost.reverses:
+            history, number = self._named.setdefault((name, lost.movement), (history, number))
+        is_new = history == self._history
+        self._first_numbers[booked.number] = lost.number if is_new else number
+        if is_new and self._is_lost(event_seq):
+            self._add(found, lost)
+
+    def _take_fill(self, found: Found, fill: OrderExecutedAway) -> None:
+        shares = fill.last_qty if fill.side == BUY else -fill.last_qty
+        moved = -shares * fill.last_price - fill.fee, fill.symbol, shares
+        note = f"fill of child order {fill.child_id} at {fill.venue}"
+        reason = int(BookingReason.CORRECTION)
+        lost = LostPayment(found.event_seq, 0, reason, fill.account, *moved, note=note)
+        asked = (
+            "the router asks the venue about a child order that the exchange still has: check it "
+            "with `exchange market routes fills`"
+        )
+        self._add(found, lost, Standing.OPEN if fill.child_id in self._children else asked)
+
+    def _add(self, found: Found, lost: LostPayment, standing: str = Standing.OPEN) -> None:
+        subject = Subject.FILL if lost.is_fill else Subject.PAYMENT
+        first = found._replace(event_seq=lost.event_seq)
+        item = _item(first, subject, lost.describe(), payment=lost, standing=standing)
+        self.items.setdefault(lost.event_seq, self._unless_converted(item))
+
+    def _unless_converted(self, item: Item) -> Item:
+        if item.payment is None or (symbol := item.payment.symbol) not in self._converted:
+            return item
+        problem = f"{symbol} has had a corporate action: book the shares by hand, as they are now"
+        return item._replace(standing=problem)
+
+
+def _item(found: Found, subject: Subject, text: str, **more: Any) -> Item:
+    return Item(found.event_seq, found.time_ns, subject, text, found.is_certain, **more)
+
+
+# --- kill switches, halts, revocations and KYC states ---------------------------------------------
+
+
+def _controls(events: Sequence[Found], is_lost: Callable[[int], object]) -> Iterable[Item]:
+    """The restrictions that were in force at the end. A later decision about the same thing in the
+    present history stands, whether it repeats the restriction or ends it."""
+    items: dict[tuple[Any, ...], Item] = {}
+    decisions = [*_carried_out(events, is_lost), *_without_operator(events, is_lost)]
+    for found, command in sorted(decisions, key=lambda each: each[0].event_seq):
+        key, symbol, subject = _meaning(command)
+        if not key or (found.event_seq > SHARD_NUMBERS and not symbol):
+            continue  # a further partition gets it from home again
+        is_whole_market = key == (_MARKET, "")
+        for each in [k for k in items if k[0] == _MARKET] if is_whole_market else [key]:
+            if each in items and not is_lost(found.event_seq):
+                items[each] = items[each]._replace(standing=Standing.DONE)
+            elif not (is_whole_market and subject):
+                items.pop(each, None)
+        if subject and is_lost(found.event_seq):
+            items[key] = _item(found, subject, command_text(command), command=command)
+    return items.values()
+
+
+def _meaning(command: Command) -> tuple[tuple[Any, ...], str, Subject | None]:
+    """What a command decides about, its instrument, and a subject if it restricts."""
+    match command:
+        case CommandKind.SET_STATUS | CommandKind.SET_STATUS_AS_FIRM, _, _, symbol, status:
+            return command[:4], symbol, Subject.STOP if status else None
+        case CommandKind.SET_TRADING_STATE, symbol, trading_state, _:
+            return (_MARKET, symbol), symbol, Subject.STOP if trading_state in _HALTS else None
+        case CommandKind.RESUME_TRADING, symbol, _:
+            return (_MARKET, symbol), symbol, None
+        case CommandKind.BLOCK_PAYOUTS, _, is_blocked, _:
+            return command[:2], "", Subject.STOP if is_blocked else None
+        case CommandKind.REVOKE_USER | CommandKind.REVOKE_USER_KEY, _:
+            return command, "", Subject.REVOCATION
+        case CommandKind.SET_KYC_STATES, [[account, kyc_state]]:
+            return (Subject.KYC, account), "", Subject.KYC if kyc_state in FINAL_STATES else None
+    return (), "", None
+
+
+def _carried_out(
+    events: Iterable[Found], is_lost: Callable[[int], object]
+) -> Iterable[tuple[Found, Command]]:
+    """The commands of operators and risk users that have taken effect, at once or later."""
+    done: dict[int, tuple[Found, Command]] = {}
+    tasks: dict[int, int] = {}
+    proposals: dict[int, Command] = {}
+    current, current_ns = 0, 0
+    for found in events:
+        event = decode(found.event)
+        current = current if found.time_ns == current_ns else 0
+        current_ns = found.time_ns
+        match event.kind:
+            case EventKind.OPERATOR_ACTED:
+                current = found.event_seq
+                done[current] = found, as_tuples(event.command)
+            case EventKind.TASK_PROGRESSED:
+                if event.stage == TaskStage.CONTINUES:
+                    tasks[event.number] = current
+                current = tasks.get(event.number, 0) if event.stage == TaskStage.STARTS else 0
+            case EventKind.COMMAND_REFUSED if current in done:
+                # A user or a key that the present history lacks gives no access either.
+                revokes = _meaning(done[current][1])[2] == Subject.REVOCATION
+                if is_lost(current) or not (revokes and event.problem.startswith("there is no")):
+                    del done[current]
+            case EventKind.CHANGE_PROPOSED if current in done:
+                proposals[event.number] = done.pop(current)[1]
+            case EventKind.CHANGE_ENDED if event.ending == ChangeEnding.APPROVED:
+                done[found.event_seq] = found, proposals.get(event.number, ())
+    return (each for each in done.values() if each[1][:1] != (CommandKind.SET_KYC_STATES,))
+
+
+def _without_operator(
+    events: Iterable[Found], is_lost: Callable[[int], object]
+) -> Iterator[tuple[Found, Command]]:
+    """Decisions that only their effect shows. Neither a routine result of the KYC provider nor the
+    first state of an account ends a finding."""
+    for found in events:
+        event, is_kyc = decode(found.event), False
+        if event.kind == EventKind.KYC_STATE_SET:
+            is_routine = event.delivery_id or event.kyc_state == KycState.SUBMITTED
+            is_kyc = event.kyc_state in FINAL_STATES or not is_routine
+        elif event.kind == EventKind.KYC_FINDING_REPORTED:
+            is_kyc = event.state_before == NO_ACCOUNT
+        elif event.kind == EventKind.TRADING_ACTION:
+            follows_home = found.event_seq > SHARD_NUMBERS
+            if (
+                follows_home
+                and event.trading_state == TradingState.TRADING
+                and is_lost(found.event_seq)
+            ):
+                yield found, (int(CommandKind.RESUME_TRADING), event.symbol, "")
+        if is_kyc:
+            yield found, (int(CommandKind.SET_KYC_STATES), ((event.account, event.kyc_state),))

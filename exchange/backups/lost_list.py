@@ -1,0 +1,118 @@
+"""The list of the lost events that have had an effect outside, as an operator reads it."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from datetime import tzinfo
+from typing import Any, NamedTuple
+
+from replicated_exchange.cluster.gaps import SHARD_NUMBERS, Gap, base_of
+from replicated_exchange.cluster.server.plain_text import plain
+from replicated_exchange.exchange.backups.lost_copies import (
+    Copy,
+    Loss,
+    Places,
+    Span,
+    copies_of,
+    merged,
+    open_ends,
+)
+from replicated_exchange.exchange.backups.lost_effects import Item, items_in
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.output import counted, first_lines, joined, time_text
+from replicated_exchange.oms.price import format_exactly
+
+
+class Undone(NamedTuple):
+    """The lost events of one partition that have had an effect outside, and their sources."""
+
+    items: Sequence[Item]
+    copies: Sequence[Copy]
+    loss: Loss
+
+    def lines(self, zone: tzinfo, *, is_whole: bool = False) -> list[str]:
+        listed = [f"  {_item_text(each, zone)}" for each in self.items]
+        head = f"LOST, with an effect outside: {counted(len(listed), 'event')}"
+        lines = [head, *(listed if is_whole else first_lines(listed))] if listed else []
+        read = [each for each in self.copies if each.spans or each.problem]
+        ends = [*self.warnings(zone)]
+        if not listed and (read or not ends):
+            lines.append("The copies show no lost payment, fill at a venue or restriction.")
+        lines += (_copy_text(each, zone) for each in read)
+        return [*map(plain, lines), *ends]
+
+    def warnings(self, zone: tzinfo) -> Iterator[str]:
+        for end in self._open_ends():
+            yield (
+                f"NO COPY is known to have all that followed {_end_text(end, zone)}. Compare the "
+                "time after it with the bank, the venues and the KYC provider BEFORE any payout, "
+                "or give `exchange recovery confirm-restore` a copy with --from."
+            )
+
+    def _open_ends(self) -> list[Span]:
+
+        _, known_ns = self.loss.known
+        return [
+            each._replace(last_ns=each.last_ns or known_ns * (each.last == self.loss.gaps[0].kept))
+            for each in open_ends(self.copies, self.loss)
+        ]
+
+    def facts(self) -> dict[str, Any]:
+        return {
+            "lost": [*map(_item_facts, self.items)],
+            "copies": [
+                {
+                    "place": each.place,
+                    "events": [span[:2] for span in each.spans],
+                    "only_payments_and_fills": each.is_store,
+                    "problem": each.problem,
+                }
+                for each in self.copies
+            ],
+            "unknown_after": [each.last for each in self._open_ends()],
+        }
+
+
+def undone_after(config: Config, exchange_id: str, kept: int, kept_ns: int = 0) -> Undone:
+    """What one partition would lose with the events after `kept`, whose time is `kept_ns`. The
+    nodes may run or not."""
+
+    gap = Gap(kept, base_of(kept) + SHARD_NUMBERS)
+    loss = Loss(exchange_id, [gap], (kept, kept_ns))
+    copies = copies_of(config, loss, Places())
+    return Undone(items_in(merged(copies), loss.has), copies, loss)
+
+
+def _item_text(item: Item, zone: tzinfo) -> str:
+    text = f"event {item.event_seq} of {time_text(item.time_ns, zone)}, {item.text}"
+    text += "" if item.is_certain else " (its sender may have got no answer)"
+    if item.has_obstacle:
+        return f"{text} [NOT REPEATED: {item.standing}]"
+    return text if item.is_open else f"{text} [{item.standing}]"
+
+
+def _item_facts(item: Item) -> dict[str, Any]:
+    facts = {
+        **{"event_seq": item.event_seq, "time_ns": item.time_ns, "subject": item.subject},
+        **{"text": item.text, "is_certain": item.is_certain},
+        "standing": "not repeated" if item.has_obstacle else item.standing,
+        "problem": item.standing if item.has_obstacle else "",
+    }
+    if (lost := item.payment) is None:
+        return facts
+    names = "account", "target", "symbol", "quantity", "reference"
+    amount = format_exactly(lost.amount).replace(",", "")
+    return facts | {name: getattr(lost, name) for name in names} | {"amount": amount}
+
+
+def _end_text(span: Span, zone: tzinfo) -> str:
+    return f"event {span.last}" + f" of {time_text(span.last_ns, zone)}" * bool(span.last_ns)
+
+
+def _copy_text(copy: Copy, zone: tzinfo) -> str:
+    if not copy.spans:
+        return f"NOT READ: {copy.place}: {copy.problem}"
+    reach = joined(f"event {each.first} to {_end_text(each, zone)}" for each in copy.spans)
+    if copy.is_store:
+        reach = f"payments and fills up to {_end_text(copy.spans[-1], zone)}"
+    return f"Read {copy.place}: {reach}" + f". NOT ALL of it: {copy.problem}" * bool(copy.problem)

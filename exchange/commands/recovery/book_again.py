@@ -1,0 +1,182 @@
+"""The part of confirm-restore that compares what was undone with the nodes, and repeats it."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator, Sequence
+from contextlib import aclosing, suppress
+from itertools import chain, zip_longest
+from typing import Final, TypeVar
+
+from replicated_exchange.cluster.errors import ClientRefused, Unreachable
+from replicated_exchange.cluster.gaps import Gap, Gaps
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.reader import Position
+from replicated_exchange.exchange.backups.holdings import answering_nodes
+from replicated_exchange.exchange.backups.lost_copies import Loss, Places, copies_of, merged
+from replicated_exchange.exchange.backups.lost_effects import (
+    KINDS,
+    Found,
+    Item,
+    items_in,
+    matters,
+    with_repetitions,
+)
+from replicated_exchange.exchange.backups.lost_list import Undone
+from replicated_exchange.exchange.commands.nodes import act, ask_one, proposals_in
+from replicated_exchange.exchange.commands.records.events import event_reader
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.oms.commands import CommandKind
+from replicated_exchange.oms.operators.lost_payments import ROWS_MAX, Standing
+from replicated_exchange.oms.operators.outcomes import Outcome, result_of
+from replicated_exchange.oms.queries import catalog
+
+_LOOKED_AT: Final = 200
+"""A reader does not get every event, so the search for a time looks at several."""
+_UNKNOWN: Final = (
+    "the nodes have deleted events since the loss, so it may have been repeated: check that, and "
+    "repeat it by hand"
+)
+_OLD_NODES: Final = "run `exchange cluster upgrade --finish`, and repeat this command"
+
+T = TypeVar("T")
+
+
+def _in_parts(rows: Sequence[T]) -> Iterator[tuple[T, ...]]:
+    return (tuple(rows[first : first + ROWS_MAX]) for first in range(0, len(rows), ROWS_MAX))
+
+
+class Rebooking:
+    """What some `gaps` of one partition have undone. `undone` has the present standing of each
+    item. Raises Unreachable, NoQuorum and ClientRefused."""
+
+    def __init__(self, config: Config, gaps: Sequence[Gap], places: Places, cause: str) -> None:
+        self._config = config
+        self._all_gaps, self._loss = system.run(self._locate(gaps))
+        shared = system.run(self._widen()) if cause == "release" else ()
+        present = [
+            node
+            for node, status in answering_nodes(config, self._loss.exchange_id).items()
+            if status["event_seq"] >= gaps[-1].resumed
+        ]
+        self._copies = copies_of(config, self._loss, places._replace(present_nodes=present))
+        self._lost = [each for each in merged(self._copies) if each[:2] not in shared]
+        self._present: list[Found] = []
+        self._read, self._has_all = gaps[0].resumed - 1, True
+        self._answers: dict[int, str] = {}
+        """The standing of each item whose command the nodes have refused."""
+        self.undone = self._compared()
+
+    async def _locate(self, gaps: Sequence[Gap]) -> tuple[Gaps, Loss]:
+        nodes, kept, known = event_reader(self._config, None), gaps[0].kept, (0, 0)
+        all_gaps, (first, _) = await nodes.gaps(), await nodes.extent()
+        after = max(first - 1, all_gaps.at_or_before(max(kept - _LOOKED_AT, 0)))
+        with suppress(ClientRefused):  # they have just been deleted
+            async for batch in nodes.batches(Position(number=after), Position(number=kept)):
+                known = (batch.events[-1][0], batch.time_ns) if batch.events else known
+        return all_gaps, Loss(nodes.cluster_id, gaps, known)
+
+    async def _widen(self) -> set[tuple[int, int]]:
+        """A released partition has started again with the first number, so earlier numbers can be
+        lost too. Return those of its own events, with their times."""
+        nodes, (gap, *later) = event_reader(self._config, None, kinds=KINDS), self._loss.gaps
+        first, _ = await nodes.extent()
+        before = min(max(first - 1, self._all_gaps.base), gap.kept)
+        self._loss = Loss(self._loss.exchange_id, [gap._replace(kept=before), *later])
+        batches = nodes.batches(Position(number=before), Position(number=gap.kept))
+        return {(number, batch.time_ns) async for batch in batches for number, _ in batch.events}
+
+    def _is_lost(self, event_seq: int) -> bool:
+        return self._loss.has(event_seq) or self._all_gaps.around(event_seq) is not None
+
+    async def _read_present(self) -> None:
+        nodes = event_reader(self._config, None, kinds=KINDS)
+        first, end = await nodes.extent()
+        self._has_all &= first - 1 <= self._read
+        after = Position(number=max(self._read, first - 1))
+        async with aclosing(nodes.batches(after, end)) as batches:
+            async for batch in batches:
+                self._present += (Found(n, batch.time_ns, e) for n, e in batch.events if matters(e))
+        self._read = max(self._read, end.number)
+
+    def _compared(self) -> Undone:
+        if items := items_in(self._lost, self._is_lost):
+            system.run(self._read_present())
+            events = sorted([*self._lost, *self._present], key=lambda each: each.event_seq)
+            items = self._with_standings(items_in(events, self._is_lost))
+        return Undone(_with_reversals(items), self._copies, self._loss)
+
+    def _with_standings(self, items: list[Item]) -> list[Item]:
+        config, answers = self._config, dict(self._answers)
+        try:
+            for rows in _in_parts([each.payment for each in items if each.payment]):
+                found = ask_one(config, catalog.LOST_PAYMENTS, *chain(*rows))
+                answers |= zip((row.event_seq for row in rows), found, strict=True)
+            for numbers in _in_parts([each.event_seq for each in items if not each.payment]):
+                left_out = ask_one(config, catalog.LEFT_OUT, *numbers)
+                answers |= dict.fromkeys(left_out, Standing.LEFT_OUT)
+        except Unreachable:
+            if ask_one(config, catalog.STATUS)["newest_rules"] > 6:
+                raise
+            answers |= {each.event_seq: _OLD_NODES for each in items if each.payment}
+
+        def standing(item: Item) -> str:
+            answer = answers.get(item.event_seq, Standing.OPEN)
+            if answer != Standing.OPEN and item.standing != Standing.DONE:
+                return answer
+            is_named = item.payment and (item.payment.reference or item.payment.reverses)
+            is_known = self._has_all or is_named or not item.is_open
+            return item.standing if is_known else _UNKNOWN
+
+        compared = (each._replace(standing=standing(each)) for each in items)
+        return list(with_repetitions(compared, self._present))
+
+    def plan(self, left_out: Collection[int]) -> Undone:
+        """The list as it is without these events."""
+        items = [
+            each._replace(standing=Standing.LEFT_OUT)
+            if each.event_seq in left_out and each.standing != Standing.DONE
+            else each
+            for each in self.undone.items
+        ]
+        return self.undone._replace(items=_with_reversals(items))
+
+    def has_work(self, left_out: Collection[int]) -> bool:
+        items = self.plan(left_out).items
+        return items != self.undone.items or any(each.is_open for each in items)
+
+    def carry_out(self, left_out: Collection[int]) -> tuple[list[int], list[int]]:
+        """Repeat what is open. Return those events, and the changes that wait for an approval."""
+        self.undone = self._compared()  # the operator may have taken long to answer
+        items, waiting = self.plan(left_out).items, list[int]()
+        dropped = [
+            new.event_seq for new, old in zip(items, self.undone.items, strict=True) if new != old
+        ]
+        due = sorted(each for each in items if each.is_open)
+        rows = [tuple(each.payment) for each in due if each.payment]
+        for tables in zip_longest(_in_parts(rows), _in_parts(dropped), fillvalue=()):
+            command = int(CommandKind.BOOK_AGAIN), *tables
+            waiting += proposals_in(act(self._config, command, only=self._config.partition))
+        for item in (each for each in due if each.command):
+            events = act(self._config, item.command)
+            if (result := result_of(events)).outcome != Outcome.REFUSED:
+                waiting += proposals_in(events)
+            else:
+                self._answers[item.event_seq] = result.problem
+        self.undone = self._compared()
+        done = {each.event_seq for each in self.undone.items if each.standing == Standing.DONE}
+        return [each.event_seq for each in due if each.event_seq in done], waiting
+
+
+def _with_reversals(items: Sequence[Item]) -> list[Item]:
+    """The reversal of a lost payment is booked or left out with it."""
+    undecided = {
+        each.payment.number: each.standing
+        for each in items
+        if each.payment and each.standing in (Standing.OPEN, Standing.LEFT_OUT)
+    }
+    return [
+        each._replace(standing=undecided.get(each.payment.reverses, each.standing))
+        if each.payment and each.payment.reverses and each.standing != Standing.LEFT_OUT
+        else each
+        for each in items
+    ]

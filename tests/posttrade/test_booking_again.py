@@ -1,0 +1,190 @@
+"""`exchange recovery confirm-restore` finds what a restore has undone, and repeats it once."""
+
+import asyncio
+import json
+import shutil
+
+import pytest
+from support.embedded import embedded_exchange
+
+from replicated_exchange.cluster.tools import admin
+from replicated_exchange.exchange.config.settings import client_tls, node_addresses
+from replicated_exchange.harness.local import WITH_POST_TRADE
+from replicated_exchange.oms.commands import CommandKind as Kind
+
+pytestmark = [pytest.mark.embedded, pytest.mark.slow]
+
+CONFIRM = "recovery", "confirm-restore"
+UNIT, OPENING = 10_000, 1_000_000
+WITHDRAWAL = "accounts withdraw ACC1 5000 --reference W-1"
+
+
+async def run(exchange, *lines):
+    return [await exchange.verb(*line.split()) for line in lines][-1]
+
+
+async def restore(exchange, backup, *options, move_to=None):
+    """All processes are killed first."""
+    await asyncio.gather(*(each.kill() for each in exchange.all_running().values() if each.runs))
+    await exchange.verb("reset", "--for-restore", "--yes")
+    await exchange.verb("restore", backup, "--yes", *options)
+    if move_to is not None:
+        shutil.move(exchange.config.data_dir / "aside", move_to)
+    places = exchange.partitions or [exchange]
+    for each in places:  # a destination that waits keeps the post-trade process from being ready
+        for process in each.config.processes():
+            each.spawn(process.name)
+    for each in places:
+        await each.leading_node()
+    await asyncio.sleep(1)
+
+
+def gained(exchange, name="ACC1"):
+    states = (each.leader_now().state for each in exchange.partitions or [exchange])
+    return sum(each.ledger.accounts[name].cash for each in states) // UNIT - OPENING
+
+
+def standings(facts):
+    return [each["standing"] for each in facts["lost"]]
+
+
+async def test_what_killed_nodes_have_lost_is_repeated_once_after_each_restore(tmp_path):
+    older, newer = tmp_path / "older", tmp_path / "newer"
+    async with embedded_exchange(tmp_path / "x", WITH_POST_TRADE) as exchange:
+        await run(exchange, "users add ann --account ACC1", f"backup {older}")
+        await run(exchange, "compliance kyc set ACC3 aml-review", "users revoke ann")
+        await run(exchange, "users add bob --account ACC1", "users revoke bob")
+        await run(exchange, "risk kill-switch --account ACC2", "market halt MSFT")
+        await run(exchange, "accounts deposit ACC1 300", f"backup {newer}", WITHDRAWAL)
+        await restore(exchange, older)
+        declined = await exchange.command(*CONFIRM, stdin="n\n")
+        assert "withdrawal: ACC1 pays 5,000.00, reference 'W-1'" in declined.stdout
+        assert (declined.returncode, gained(exchange)) == (1, 0)
+
+        facts = await exchange.verb(*CONFIRM, "--yes")
+        subjects = [each["subject"].split()[0] for each in facts["lost"]]
+        assert subjects == [*["payment"] * 2, *["kill"] * 2, *["revocation"] * 2, "KYC"]
+        assert (standings(facts), facts["unknown_after"]) == (["done"] * 7, [])
+        state = exchange.leader_now().state
+        assert state.listings["MSFT"].held
+        assert (state.kyc.of("ACC3").blocks_payouts, state.users.get("ann").role) == (True, 0)
+        assert "nothing new" in (await exchange.command(*WITHDRAWAL.split())).stderr
+        await run(exchange, "risk kill-switch --account ACC2 --status active")
+        assert (await exchange.verb(*CONFIRM))["repeated"] == []
+        assert gained(exchange) == -4_700
+
+        for backup, lost in ((older, 2), (newer, 1)):
+            await restore(exchange, backup)
+            facts = await exchange.verb(*CONFIRM, "--yes")
+            payments = [each for each in facts["lost"] if each["subject"] == "payment"]
+            assert (len(payments), gained(exchange)) == (lost, -4_700)
+        await run(exchange, "accounts withdraw ACC1 1 --reference W-2", "clearing check")
+
+
+async def test_each_kind_of_copy_shows_its_part_and_says_where_it_ends(tmp_path, new_store):
+    keys, store = WITH_POST_TRADE | {"archive.folder": '"archive"'}, new_store()
+    if store.postgres:
+        own = {"store.postgres": store.postgres, "store.password_file": store.password_file}
+        keys |= {key: json.dumps(str(value)) for key, value in own.items()}
+    backup, later, volume = (tmp_path / each for each in ("backup", "later", "volume"))
+    async with embedded_exchange(tmp_path / "x", keys) as exchange:
+
+        async def listed(*options):
+            facts = await exchange.verb(*CONFIRM, "--list", *options)
+            return [each["amount"] for each in facts["lost"]], len(facts["unknown_after"])
+
+        await run(exchange, f"backup {backup}", "accounts deposit ACC1 1", "records archive flush")
+        await run(exchange, "accounts deposit ACC1 2", f"backup {later}", "accounts deposit ACC1 4")
+        await asyncio.sleep(3)  # the store writes in batches
+        await exchange.kill("posttrade")
+        await run(exchange, "accounts deposit ACC1 8")
+        await restore(exchange, backup, move_to=volume / "aside")
+        amounts = ["1.00", "2.00", "4.00", "8.00"]
+        if not store.postgres:
+            assert await listed() == (amounts[:1], 1)
+            assert await listed("--from", later) == (amounts[:2], 1)
+            assert await listed("--from", next(volume.rglob("store.db"))) == (amounts[:3], 1)
+        assert await listed("--include", volume) == (amounts, 0)
+        (tmp_path / "empty").mkdir()
+        assert "no data" in await exchange.refusal(*CONFIRM, "--yes", "--from", tmp_path / "empty")
+
+        assert "NO COPY is known to have all" in await exchange.output(*CONFIRM, "--yes")
+        assert gained(exchange) == (7 if store.postgres else 1)
+        await exchange.catch_up()
+        assert await listed() == (amounts[: 3 if store.postgres else 1], 1)
+        for path in volume.rglob("events/*"):  # the journals have the same
+            path.write_bytes(b"damaged")
+        await exchange.verb(*CONFIRM, "--yes", "--from", volume)
+        assert gained(exchange) == 15
+
+
+async def test_a_wrong_payment_is_left_out_and_those_of_before_a_reset_are_not_lost(tmp_path):
+    async with embedded_exchange(tmp_path / "x") as exchange:
+        await run(exchange, *(f"accounts deposit ACC1 {each}" for each in range(1, 9)))
+        await exchange.stop()
+        await run(exchange, "reset --yes")
+        await exchange.start()
+        await run(exchange, f"backup {tmp_path}/b", "accounts deposit ACC1 90000", WITHDRAWAL)
+        await restore(exchange, tmp_path / "b")
+        wrong, _ = (await exchange.verb(*CONFIRM, "--list"))["lost"]
+        for slip in ("", "1", "every"):
+            await exchange.refusal(*CONFIRM, "--yes", "--leave-out", slip, code=2)
+        for options in (("--leave-out", wrong["event_seq"]), ()):
+            facts = await exchange.verb(*CONFIRM, "--yes", *options)
+            assert (standings(facts), gained(exchange)) == (["left out", "done"], -5_000)
+
+
+async def test_the_loss_is_confirmed_only_after_a_second_operator_has_approved(tmp_path):
+    async with embedded_exchange(tmp_path / "x") as exchange:
+        await run(exchange, f"backup {tmp_path}/b", WITHDRAWAL, "market halt MSFT")
+        await restore(exchange, tmp_path / "b")
+        await run(exchange, "compliance approvals require 2")
+        first, again = [await exchange.verb(*CONFIRM, "--yes") for _ in range(2)]
+        (change,) = first["waits_for_approval"]
+        assert (again["waits_for_approval"], standings(again)) == ([change], ["open", "done"])
+        assert exchange.leader_now().state.lost_history.waits
+        approval, config = (Kind.APPROVE_CHANGE, change, True), exchange.config
+        await admin.submit_operator_command(
+            node_addresses(config), approval, operator="bob", tls=client_tls(config)
+        )
+        assert (await exchange.verb(*CONFIRM, "--yes"))["confirmed"]
+        assert gained(exchange) == -5_000
+
+
+async def test_each_partition_books_its_own_and_home_fetches_the_cash(tmp_path):
+    file = tmp_path / "shares.csv"
+    file.write_text("account,symbol,quantity,price\nACC2,AAPL,7,90\nACC2,NVDA,9,90\n")
+    async with embedded_exchange(tmp_path / "x", partitions=2) as exchange:
+
+        def states():
+            return [each.leader_now().state for each in exchange.partitions]
+
+        await run(exchange, "accounts type ACC1 cash")
+        config = exchange.partitions[1].config
+        order = Kind.ENTER_ORDER, "CLIENT1", 1, "", "A", "NVDA", 1, 2, 0, 30, 100 * UNIT
+        await admin.submit(node_addresses(config), order, tls=client_tls(config))
+        await exchange.catch_up()
+        assert states()[0].ledger.accounts["ACC1"].cash < 997_001 * UNIT
+        await run(exchange, f"backup {tmp_path}/b", "accounts withdraw ACC1 990000")
+        await run(exchange, f"accounts import-positions {file} --reference D")
+        await run(exchange, "risk kill-switch --account ACC3", "market halt NVDA")
+        await run(exchange, "risk kill-switch --account ACC3 --status active")
+        await restore(exchange, tmp_path / "b")
+        home, other = (await exchange.verb(*CONFIRM, "--yes"))["partitions"]
+        assert (standings(home), standings(other)) == (["done"] * 2, ["done"] * 2)
+        await asyncio.sleep(3)
+        await exchange.catch_up()
+        assert gained(exchange) == -990_000
+        assert not any(each.ledger.calls.open for each in states())
+        assert states()[1].sessions["CLIENT1"].open_orders
+
+        own = exchange.partitions[1]
+        await asyncio.gather(*(each.kill() for each in own.running.values()))
+        await run(exchange, "reset --partition 1 --yes")
+        for process in own.config.processes():
+            own.spawn(process.name)
+        await asyncio.sleep(10)
+        await run(exchange, "partitions release --partition 1 --yes")
+        await exchange.catch_up()
+        await exchange.verb(*CONFIRM, "--yes")
+        assert states()[1].ledger.accounts["ACC2"].positions["NVDA"].quantity == 9
