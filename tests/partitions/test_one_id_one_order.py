@@ -147,6 +147,17 @@ async def test_a_duplicate_makes_no_order_whenever_the_fix_gateway_is_killed(tmp
         assert open_orders(exchange, 0) == [f"A{name}" for name in names]
 
 
+async def test_requests_that_arrive_together_behind_a_gap_keep_their_order(tmp_path):
+    async with trading(tmp_path) as (exchange, member):
+        await member.rest(("1", "NVDA"))
+        member.client.next_out += 1
+        for name, symbol in ("1", "AAPL"), ("2", "AAPL"), ("2", "NVDA"), ("3", "NVDA"):
+            member.order(name, symbol)
+        await until(lambda: member.told("3") and member.told("2")[1:])
+        assert [member.told(name, 150) for name in "12"] == [[("8", "0"), ("8", "8")]] * 2
+        assert (open_orders(exchange, 0), open_orders(exchange, 1)) == (["2"], ["1", "3"])
+
+
 async def test_a_fix_gateway_forgets_old_ids_but_not_those_of_open_orders(tmp_path, monkeypatch):
     monkeypatch.setattr(used_ids, "IDS_ADDED_MAX", 10)
     monkeypatch.setattr(listed_ids, "LATEST_IDS", 5)

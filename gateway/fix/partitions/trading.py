@@ -273,11 +273,16 @@ class PartitionedTrading(Backend):
         held, now_ns = session.unchecked, self._entry.clock_ns()
         if self._entry.is_abandoned or not held or held[0] is not request:
             return
-        self._route(session, legs, held.popleft(), holder, now_ns)
-        while held:
-            if not self._start(session, request := held.popleft(), now_ns):
-                held.appendleft(request)
-                break
+        try:
+            self._route(session, legs, request, holder, now_ns)
+            while held and held[0] is request:  # an answer may end the connection, which drops all
+                held.popleft()
+                if held and not self._start(session, request := held[0], now_ns):
+                    break
+        except Exception as error:  # as in Connection.drain(), a bug ends only this connection
+            if session.connection is None:
+                raise
+            self._entry.connection_failed(session.connection, error)
         self._entry.flush(session, now_ns)
         self._entry.resume_stalled()
 
