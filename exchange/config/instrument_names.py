@@ -24,8 +24,8 @@ def name_rows(names: dict[str, str]) -> list[tuple[str, str, str, str]]:
 
 
 def first_name_commands(config: Config) -> Iterator[SetIdentifiers]:
-    """For a new exchange."""
-    rows = name_rows(names_in(config))
+    """For a log without names. A partition refuses those of another one's instruments."""
+    rows = name_rows({each.symbol: each.name for each in config.instruments if each.name})
     for first in range(0, len(rows), ROWS_MAX):
         part = tuple(rows[first : first + ROWS_MAX])
         yield SetIdentifiers(CommandKind.SET_IDENTIFIERS, FROM_THE_START, part)

@@ -61,10 +61,12 @@ def node(config: Config, process: Process) -> Factory:
     days = settings.trading_days(config)
     scheduled_commands: LeaderTask | None = None if days is None else days.due_commands
     if config.partitions:
-        from replicated_exchange.exchange.service.partitions import with_partitions
+        from replicated_exchange.exchange.config.instrument_names import first_name_commands
+        from replicated_exchange.exchange.service.partitions import with_names, with_partitions
 
         numbers = config.partition, len(config.partitions)
         scheduled_commands = with_partitions(*numbers, scheduled_commands)
+        scheduled_commands = with_names([*first_name_commands(config)], scheduled_commands)
     queries = {"hours": partial(hours, None if days is None else days.weekly_hours())}
     kind: Callable[..., Node] = Node
     if every_s := config.audit.checkpoint_s:

@@ -9,6 +9,7 @@ A correction that changes a value must be listed in `expected`, with its reason.
 
 from __future__ import annotations
 
+import asyncio
 import json
 import shutil
 from contextlib import AsyncExitStack, closing
@@ -175,6 +176,11 @@ async def test_the_partitions_open_whole_and_trade_after_the_upgrade(expected: A
         await opened.finish_the_upgrade()
         assert (await members["CLIENT1"].enter("later", "AAPL", 5, 1, "99.00"))["150"] == "0"
         assert (await members["CLIENT1"].receive())["31"] == "99.00"
+        await asyncio.sleep(2)
+        for each in opened.exchange.partitions:
+            state = each.leader_now().state
+            named = {row[1] for row in state.identifiers.rows() if row[2] == "name"}
+            assert named >= {one.symbol for one in each.config.instruments if one.name} != set()
 
 
 @AT_ANY_DATE
