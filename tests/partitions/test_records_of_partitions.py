@@ -261,3 +261,20 @@ async def test_one_postgres_has_a_schema_for_each_and_views_over_them(tmp_path, 
         after = await exchange.verb("accounts", "statement", "ACC1", "--day", DAY)
         assert comparable(after) == comparable(before)
         assert (rows(counts), rows(transit)) == ([(0, 2), (1, 5)], [(2, 0)])
+
+
+async def test_a_statement_drops_the_waiting_corrections_of_its_source_everywhere(tmp_path):
+    async with embedded_exchange(tmp_path / "x", WITH_POST_TRADE, partitions=2) as exchange:
+
+        async def reconcile(source):
+            rows = "".join(f"2027-03-01,ACC4,{symbol},3\n" for symbol in ("AAPL", "NVDA"))
+            (file := tmp_path / "shares.csv").write_text(f"date,account,asset,quantity\n{rows}")
+            await exchange.command("clearing", "reconcile", str(file), "--source", source)
+            return [len(each.leader_now().state.proposals.waiting) for each in exchange.partitions]
+
+        await exchange.verb("compliance", "approvals", "require", "2")
+        await exchange.settle()
+        await reconcile("first")
+        for symbol in "AAPL", "NVDA":
+            await exchange.command("clearing", "correct", "ACC4", symbol, "--note", "a late fill")
+        assert [await reconcile("second"), await reconcile("first")] == [[1, 1], [0, 0]]

@@ -321,6 +321,10 @@ def _record(
     def check(events: list[Event]) -> None:
         proposals_in(events, "nothing was changed")
 
+    # Only the partition in which a correction waits can drop it.
+    dropping = _note(subject, "{}", "", "", 0, _tag_of(compared.source))
+    for number in range(1, len(config.partitions)):
+        act(config, dropping, on_answer=check, only=number)
     act(config, *commands, on_answer=check)
 
 
