@@ -192,6 +192,8 @@ class Rules:
         """Orders get credit at the mark, and a purchase with own cash needs none. Payouts count
         positions at their credit values. In place of the cost and the debts of a firm, they leave
         the gains that uncovered accounts may have lost. `Ledger.lends_at_marks` has a copy."""
+        self.states_moved_cash = since_7
+        """With each balance, a partition states the cash that has moved into the sub-account."""
         self.states_margin_calls = since_6
         """A statement of all balances names the accounts below their margin. From the first such
         statement on, the ledger of clearing pays creditors only what debtors have covered."""

@@ -38,7 +38,11 @@ class BookingReported(AccountBooked):
 class BalancesStated(NamedTuple):
     """The balances of one account at this point in the event stream. `occasion` is an Occasion, and
     `date` the trading date as YYYYMMDD. `positions` are rows of (symbol, quantity, cost, mark);
-    `remaining` more follow in the next events."""
+    `remaining` more follow in the next events.
+
+    In a partition under rules 7 or later, `moved` has one amount: all cash that the sub-account has
+    received from the others, less all that it has sent. Otherwise it is empty.
+    """
 
     kind: int
     owner: str
@@ -48,6 +52,7 @@ class BalancesStated(NamedTuple):
     cash: int
     remaining: int
     positions: tuple[tuple[str, int, int, int], ...]
+    moved: tuple[int, ...] = ()
 
 
 class BalancesReported(BalancesStated):

@@ -141,13 +141,14 @@ def _state_some(state: ExchangeState, occasion: Occasion, cursor: Cursor, room: 
         sessions += ((each, name) for each in own)
         units += _ACCOUNT_UNITS + 2 * len(own)
         if is_opening and (idle := state.customers.idle(name)) is not None:
-            events += _balances((int(occasion), date, name, clamped(idle.cash)), [], ())
+            events += _balances(state, (int(occasion), date, name, clamped(idle.cash)), [], ())
         elif ledger is not None:
             account = ledger.accounts[name]
             rows = _position_rows(account)
             units += 2 * len(rows)
             units += 0 if is_opening else settlement_receivables.close_account(state, account)
-            events += _balances((int(occasion), date, name, clamped(account.cash)), rows, own)
+            head = int(occasion), date, name, clamped(account.cash)
+            events += _balances(state, head, rows, own)
     spend(state, units)
     if is_opening:
         defined = _in_events(state, EventKind.SESSIONS_DEFINED, sessions)
@@ -195,12 +196,16 @@ def _position_rows(account: AccountState) -> list[tuple[str, int, int, int]]:
 
 
 def _balances(
-    head: tuple[int, int, str, int], rows: Sequence[Any], sessions: Iterable[str]
+    state: ExchangeState,
+    head: tuple[int, int, str, int],
+    rows: Sequence[Any],
+    sessions: Iterable[str],
 ) -> list[Event]:
     """`head` has the occasion, the date, the account and its cash."""
-    size = ROWS_PER_EVENT
+    size, has_moves = ROWS_PER_EVENT, state.partitions.peers and state.rules.states_moved_cash
+    moved = [(clamped(state.partitions.moved(head[2])),)] if has_moves else []
     parts = [
-        (*head, max(len(rows) - at - size, 0), tuple(rows[at : at + size]))
+        (*head, max(len(rows) - at - size, 0), tuple(rows[at : at + size]), *moved)
         for at in range(0, max(len(rows), 1), size)
     ]
     events: list[Event] = [(int(EventKind.BALANCES_STATED), "", *part) for part in parts]

@@ -15,7 +15,6 @@ from replicated_exchange.oms.settlement_dates import date_text
 from replicated_exchange.posttrade.clearing.ledger import CASH, Code, Kind
 from replicated_exchange.posttrade.clearing.state import is_internal
 from replicated_exchange.posttrade.ledger import reading
-from replicated_exchange.posttrade.ledger.schema import MOVE
 from replicated_exchange.posttrade.reconciliation.breaks import Breaks, describer
 from replicated_exchange.posttrade.reconciliation.comparison import Key
 from replicated_exchange.posttrade.reconciliation.notes import breaks_of
@@ -112,8 +111,8 @@ def custody_holdings(
         f"AND (day > {date:d} OR event_seq >= {early_run or NEVER_SEQ:d})"
     )
     if moves_from_ns is not None:
-        later += f" AND code <> {MOVE:d}"
-        last_seq = reading.cursor(database).event_seq
+        first_later = store.number(f"SELECT min(event_seq) {later}")
+        last_seq = first_later - 1 if first_later else reading.cursor(database).event_seq
         for account, amount in moved(store, moves_from_ns, last_seq).items():
             add(Kind.HELD, (account, CASH), -amount)
     group = f"account, asset, debit_kind, credit_kind, CASE WHEN code > {Code.BOOKING:d}"

@@ -29,6 +29,7 @@ from replicated_exchange.oms.events import (
 from replicated_exchange.posttrade.ledger import reading
 from replicated_exchange.posttrade.missed_events import Missed
 from replicated_exchange.posttrade.reports.selection import NEVER_NS, Store, Where
+from replicated_exchange.posttrade.reports.unseen_moves import unseen_moves
 from replicated_exchange.posttrade.store.database import Row
 
 Numbered: TypeAlias = tuple[int, int, Event]
@@ -101,6 +102,16 @@ class Account:
             seq, time_ns = next((each[:2] for each in stated if each[0] > gap.event_seq), never)
             ends.setdefault((seq, time_ns), gap._replace(event_seq=seq, to_ns=time_ns))
         return list(ends.values())
+
+    def moves_in_gaps(self, from_ns: int) -> Iterator[Numbered]:
+        """One booking for the cash that has moved between partitions in each gap. It has the place
+        of the balances that end the gap."""
+        name, reason = self._name, int(BookingReason.PARTITION_MOVE)
+        for gap in (each for each in self.gaps() if from_ns <= each.to_ns < NEVER_NS):
+            before, after = (unseen_moves(self._store, gap.event_seq - n, name) for n in (1, 0))
+            if amount := after[name] - before[name]:
+                head = int(EventKind.ACCOUNT_BOOKED), "", 0, name, reason, amount
+                yield gap.event_seq, gap.to_ns, (*head, "", 0, 0, 0, 0, 0, "in skipped events")
 
     def positions(self, stated: Stated) -> list[Row]:
         """Symbol, quantity, cost and mark."""
@@ -185,9 +196,9 @@ class Account:
 
 def account_events(store: Store, account: str, from_ns: int) -> Iterator[Numbered]:
     """All that a statement needs from a time on, the oldest first."""
-    return Account(store, account).events(
-        from_ns, NEVER_NS, range(store.state.first_event_seq, NEVER_NS)
-    )
+    rows = Account(store, account)
+    events = rows.events(from_ns, NEVER_NS, range(store.state.first_event_seq, NEVER_NS))
+    return heapq.merge(list(rows.moves_in_gaps(from_ns)), events, key=itemgetter(0))
 
 
 def statement_page(

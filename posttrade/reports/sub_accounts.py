@@ -13,7 +13,7 @@ from typing import Any, Final
 
 from replicated_exchange.oms.events import BookingReason
 from replicated_exchange.oms.settlement_dates import date_text
-from replicated_exchange.posttrade.clearing.ledger import CASH, Balance, Kind
+from replicated_exchange.posttrade.clearing.ledger import CASH, Balance, Code, Kind
 from replicated_exchange.posttrade.ledger import reading
 from replicated_exchange.posttrade.ledger.schema import MOVE
 from replicated_exchange.posttrade.reports.period_statements import (
@@ -24,6 +24,11 @@ from replicated_exchange.posttrade.reports.period_statements import (
 )
 from replicated_exchange.posttrade.reports.selection import Store, Where
 from replicated_exchange.posttrade.reports.statements import Account
+from replicated_exchange.posttrade.reports.unseen_moves import (
+    booked_from_ns,
+    has_stated_moves,
+    unseen_moves,
+)
 from replicated_exchange.posttrade.store.values import storable
 
 _MOVE: Final = BookingReason.PARTITION_MOVE.name.lower()
@@ -31,12 +36,9 @@ _OPENING: Final = BookingReason.OPENING_CASH.name.lower()
 
 
 def moves_known_from(store: Store) -> Iterator[int]:
-    """One item: the time from which the store has every move; 0 if it has all. Each sub-account
-    counts only the moves after the latest of these times, because the earlier ones cancel out."""
-    sql = "SELECT number FROM bookings WHERE number > 0 ORDER BY event_seq LIMIT 1"
-    has_start = store.state.first_event_seq <= 1 or store.number(sql) == 1  # prune keeps bookings
-    start = 0 if has_start else store.number("SELECT min(time_ns) FROM days")
-    yield max([start, *(gap.to_ns for gap in store.gaps())])
+    """One item: 0 if the store knows the sums of all moves, and else the time from which it has
+    each. All sub-accounts then count only the later moves, because the earlier ones cancel out."""
+    yield 0 if has_stated_moves(store) else booked_from_ns(store)
 
 
 def moved(store: Store, from_ns: int, last_seq: int, account: str = "") -> Counter[str]:
@@ -46,6 +48,8 @@ def moved(store: Store, from_ns: int, last_seq: int, account: str = "") -> Count
     where.add("time_ns >= ? AND event_seq <= ?", from_ns, last_seq)
     sql = f"SELECT account, sum(amount) FROM bookings WHERE {where} GROUP BY account"
     sums = Counter[str](dict(store.rows(sql, where.parameters)))
+    if not from_ns:
+        sums.update(unseen_moves(store, last_seq, account))
     if last_seq > (stored := store.state.event_seq):
         for *_, each in reading.transfers(store.database, account, after=stored, codes=[MOVE]):
             if each.event_seq <= last_seq:
@@ -61,18 +65,30 @@ def moved_in(store: Store, moves_from_ns: int, account: str) -> Iterator[int]:
 
 def moved_at(store: Store, moments: Mapping[str, int]) -> Iterator[dict[str, int]]:
     """One item: `moved` of each account after its event. It is empty if the store lacks moves."""
-    known = {} if next(moves_known_from(store)) else moments
+    known = {} if booked_from_ns(store) else moments
     yield {name: moved(store, 0, event_seq, name)[name] for name, event_seq in known.items()}
 
 
 def cash_books(store: Store, moves_from_ns: int) -> Iterator[dict[str, int]]:
     """One item: the cash of all `accounts`, what they have `moved` in according to the bookings,
-    and the balance of each common book, all after the last event of the ledger."""
+    and the balance of each common book, all after the last event of the ledger. A ledger that has
+    missed moves has taken their cash from the book `bank`, with its opening balances."""
     sums = Counter[str]()
     for each in reading.balances(store.database, condition="asset = ''"):
         sums[Kind(each.kind).name.lower() if each.kind >= Kind.BANK else "accounts"] += each.amount
     last_seq = reading.cursor(store.database).event_seq
-    yield {**sums, "moved": moved(store, moves_from_ns, last_seq).total()}
+    total = moved(store, moves_from_ns, last_seq).total()
+    if (missed := total + sums["transit"]) and _has_missed_events(store):
+        sums.update(transit=-missed, bank=missed)
+    yield {**sums, "moved": total}
+
+
+def _has_missed_events(store: Store) -> bool:
+    """Whether the store or its ledger has started late, or has skipped events."""
+    if booked_from_ns(store) or any(reading.missed(store.database)):
+        return True
+    sql = f"SELECT 1 FROM clearing_transfers WHERE code = {Code.OPENING:d} LIMIT 1"
+    return store.one(sql) is not None
 
 
 class _SubAccountStatement(PeriodStatement):

@@ -578,6 +578,8 @@ class Mapper:
         if not part.remaining:
             sums = part.cash, value, part.cash + value
             self._add(tables.BALANCES, seq, part.date, time_ns, part.account, part.occasion, *sums)
+            for amount in part.moved:
+                self._add(tables.MOVED_CASH, seq, part.date, time_ns, part.account, amount)
 
     def _statement_ended(self, at: Row, event: e.StatementEnded) -> None:
         if event.occasion == e.Occasion.CLOSING:

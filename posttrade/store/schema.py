@@ -200,7 +200,10 @@ CLOSING_PRICES: Final = _table(
 REQUEST_PARTIES: Final = _table(
     "request_parties", "event_seq day time_ns session parties attributes", "event_seq"
 )
-OF_NO_VERSION: Final = (GAPS, ZONES, CLOSING_PRICES, REQUEST_PARTIES)
+MOVED_CASH: Final = _table(
+    "moved_cash", "event_seq day time_ns account amount", "account event_seq"
+)
+OF_NO_VERSION: Final = (GAPS, ZONES, CLOSING_PRICES, REQUEST_PARTIES, MOVED_CASH)
 UNKNOWN_STATUS: Final = -1
 """The `ord_status` of an order that has ended in a gap."""
 
@@ -212,7 +215,7 @@ OF_EVENTS: Final = (
     *(ORDER_DAYS, EPOCHS, SESSIONS, MARK_RULES),
     *_OF_VERSION_2,
     *_OF_VERSION_3,
-    *(ROUTES, ALLOCATIONS, GAPS, CLOSING_PRICES, REQUEST_PARTIES),
+    *(ROUTES, ALLOCATIONS, GAPS, CLOSING_PRICES, REQUEST_PARTIES, MOVED_CASH),
 )
 """The tables whose rows come from events. Each has the column event_seq."""
 TABLES: Final = (STORE, CODES, ZONES, *OF_EVENTS)
