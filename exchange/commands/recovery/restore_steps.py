@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from contextlib import ExitStack, suppress
+from datetime import datetime
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
@@ -12,6 +13,7 @@ from replicated_exchange.exchange import streams
 from replicated_exchange.exchange.backups import replacing
 from replicated_exchange.exchange.backups.destinations import announce_takeover, takeover_of
 from replicated_exchange.exchange.backups.later_history import lost_by_restore, told_by_witness
+from replicated_exchange.exchange.backups.lost_list import undone_after
 from replicated_exchange.exchange.backups.manifest import BackupError, Manifest, load_state
 from replicated_exchange.exchange.backups.partitions import backups_for, restoring_together
 from replicated_exchange.exchange.backups.process_folders import (
@@ -225,6 +227,10 @@ class _Restore:
         lines = [config.labelled(self._source.lost)]
         if request.as_copy:
             return lines
+        kept_ns = int(datetime.fromisoformat(manifest.event_time).timestamp()) * 10**9
+        undone = undone_after(config, manifest.exchange_id, manifest.event_seq, kept_ns)
+        self._facts |= undone.facts()
+        lines += undone.lines(config.trading_day.time_zone)
         lines += lost_by_restore(
             config,
             manifest,
