@@ -36,6 +36,7 @@ class OfSubAccount(TypedDict, total=False):
     """Only one of several partitions states it."""
 
     moved: int
+    figures: Sequence[int]  # oms.accounts.figures.Figures.numbers
 
 
 class AccountSums(DaySums, OfSubAccount, total=False):

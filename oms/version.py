@@ -181,8 +181,8 @@ class Rules:
         self.guarantees_settlement = since_7
         """From the first such run on, each account settles with the central counterparty alone,
         its money is netted over all instruments, and a margin account borrows despite a call. A
-        fail that equity covers restricts nothing, a house account fetches its cash from other
-        partitions, and one run reaches the present date, however long ago the last one was."""
+        fail that equity covers restricts nothing, and one run reaches the present date, however
+        long ago the last one was."""
         self.pays_out_at_cost = since_6
         """A payout counts no position above its cost, and no proceeds of a short position. That
         also holds for a house account, and for the debts of a firm. Shares from a corporate action
@@ -194,6 +194,9 @@ class Rules:
         the gains that uncovered accounts may have lost. `Ledger.lends_at_marks` has a copy."""
         self.states_moved_cash = since_7
         """With each balance, a partition states the cash that has moved into the sub-account."""
+        self.judges_whole_accounts = since_7
+        """Partitions state the figures of their sub-accounts. Orders, payouts, calls and
+        liquidations follow from their sum, and a run of settlement waits for the cash of others."""
         self.states_margin_calls = since_6
         """A statement of all balances names the accounts below their margin. From the first such
         statement on, the ledger of clearing pays creditors only what debtors have covered."""

@@ -21,6 +21,7 @@ class AccountReported(NamedTuple):
     minimum equity. Only a partition states `moved`: the cash that this part of the account has ever
     received from the others, less all that it has sent. `withheld` is (), or three amounts that
     lower `withdrawable`: the gain of the day, the lag of the credit values, and the held gains.
+    From the `figures` of all partitions, gateways compute these values for the whole account.
 
     `positions` are rows of (symbol, quantity, cost, paid, mark, shares of open buy orders, of open
     sell orders, traded today). `remaining` more follow in later events.
@@ -53,6 +54,7 @@ class AccountReported(NamedTuple):
     own_margin: tuple[int, ...] = ()
     moved: int = 0
     withheld: tuple[int, ...] = ()
+    figures: tuple[int, ...] = ()
 
 
 class AccountDescribed(NamedTuple):

@@ -172,7 +172,7 @@ def set_account_types(state: ExchangeState, command: Command) -> list[Event]:
         find("account", name, ledger.accounts)
         if account_type not in tuple(AccountType):
             raise RefusedError(f"{account_type} is no type of account")
-        problem = refusal_of_type(ledger.accounts[name], account_type)
+        problem = refusal_of_type(ledger.accounts[name], account_type, state.rest_of(name))
         if problem and state.rules.explains_balances:
             raise RefusedError(problem)
     for name, account_type in rows:

@@ -21,6 +21,7 @@ from replicated_exchange.oms.settlement_dates import date_text, is_date
 from replicated_exchange.oms.state.clearing import Allocation, ClearingTerms
 from replicated_exchange.oms.state.exchange_state import ExchangeState
 from replicated_exchange.oms.state.order_state import Order
+from replicated_exchange.oms.state.partitions import Attempt, CashLacking, Purpose
 from replicated_exchange.oms.state.sessions import Session
 from replicated_exchange.oms.trading.account_checks import (
     available_to_buy,
@@ -35,6 +36,7 @@ from replicated_exchange.oms.trading.allocations import (
 )
 from replicated_exchange.oms.trading.dates import current_date
 from replicated_exchange.oms.trading.margin_checks import refusal_of_margin
+from replicated_exchange.oms.trading.partition_cash_shortfall import note_refusal
 from replicated_exchange.oms.trading.payments import digest_of, note_problem
 from replicated_exchange.oms.trading.payouts import are_payouts_blocked
 from replicated_exchange.oms.trading.settlement_fails import refusal_by_fail
@@ -245,6 +247,7 @@ def _check_accounts(
     for name, quantity, amount in (row for rows in steps for row in rows):
         shares[name] += quantity
         cash[name] += amount
+    lacks: list[CashLacking] = []
     for name in shares:
         account = ledger.accounts[name]
         if account.firm is not ledger.accounts[source].firm:
@@ -253,14 +256,22 @@ def _check_accounts(
             raise _RefusedError(Why.NOT_PERMITTED, f"payouts of {name} are blocked")
         position = account.position_in(ledger.securities[new.symbol])
         may_be_short = is_short_sale or name == source
-        if problem := _refusal_of_change(state, position, shares[name], cash[name], may_be_short):
-            raise _RefusedError(Why.NOT_COVERED, problem)
+        try:
+            if text := _refusal_of_change(state, position, shares[name], cash[name], may_be_short):
+                raise _RefusedError(Why.NOT_COVERED, text)
+        except CashLacking as lack:
+            lacks.append(lack)
+    if lacks:  # the answers keep their order, so the allocation waits only for the last one
+        for each in lacks[:-1]:
+            state.partitions.want(Purpose.ORDER, each.account, each.amount, state.last_time_ns)
+        raise lacks[-1]
 
 
 def _refusal_of_change(
     state: ExchangeState, position: Position, shares: int, cash: int, may_be_short: bool
 ) -> str:
-    account, symbol, rules = position.account, position.security.symbol, state.rules
+    account, symbol = position.account, position.security.symbol
+    has_waited = state.partitions.attempt == Attempt.LAST and not state.partitions.mute
     is_margin = account.account_type == AccountType.MARGIN
     is_buy = shares > 0 or (shares == 0 and cash <= 0)
     side = BUY if is_buy else int(Side.SELL_SHORT) if is_margin and may_be_short else SELL
@@ -272,13 +283,15 @@ def _refusal_of_change(
     if status != Status.ACTIVE and not may_close:
         return f"{party.describe()} is {Status(status).name.lower()}"
     refusal = refusal_by_fail(state, account, symbol, side, quantity)
-    refusal = refusal or refusal_of_more(state, position, side, quantity, value)
+    refusal = refusal or refusal_of_more(state, position, side, quantity, value, has_waited)
+    loss = max(-cash - shares * (position.low if is_buy else position.high), 0)
     if refusal is None and account.tracks_margin:
-        loss = max(-cash - shares * (position.low if is_buy else position.high), 0)
-        refusal = refusal_of_margin(position, side, quantity, value, loss, rules)
+        refusal = refusal_of_margin(state, position, side, quantity, value, loss, has_waited)
     if refusal is None:
         return ""
-    reason, found, limit = refusal
+    reason, found, limit = note_refusal(state, refusal, position, side, quantity, value, loss)
+    if reason == RejectReason.PARTITION_AWAY:
+        return f"partition {found} does not answer about account {account.name}: try again later"
     if reason == RejectReason.SHORT_SALE_NOT_MARKED:
         return _lacks_shares(position, quantity)
     if reason == RejectReason.BUYING_POWER and not is_margin:

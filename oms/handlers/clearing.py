@@ -49,6 +49,7 @@ from replicated_exchange.oms.trading.dates import (
     next_run_date,
     refusal_of_dates,
     refusal_of_run,
+    wait_of_runs,
 )
 from replicated_exchange.oms.trading.payments import (
     digest_of,
@@ -115,11 +116,18 @@ def date_to_settle(state: ExchangeState, command: Command) -> int:
         refuse_if(state.lost_history.refusal())
     date: int = command[1] or next_run_date(state)
     refuse_if(refusal_of_run(state, date))
+    if state.operator and state.partitions.is_home and (wait := wait_of_runs(state)):
+        raise RefusedError(f"{wait}: repeat the command when `exchange partitions check` passes")
     return date
 
 
 def settle(state: ExchangeState, command: Command) -> list[Event]:
     date = date_to_settle(state, command)
+    partitions = state.partitions
+    if wait_of_runs(state):
+        partitions.postponed = {max((date, *partitions.postponed)): None}
+        return []
+    partitions.postponed = {each: None for each in partitions.postponed if each > date}
     state.clearing.settle(date, state.days_before)
     state.recent_actions.settle(date)
     state.dividends.settle(date)
@@ -236,7 +244,7 @@ def set_member(state: ExchangeState, command: Command) -> list[Event]:
     before, after = member_of(state, name), ClearingTerms(*values)
     state.clearing.members[name] = after
     kinds = EventKind.SETTLEMENT_CREDIT_SET, EventKind.MARKET_MAKER_SET, EventKind.ALLOCATOR_SET
-    changes = zip(kinds, before, after, strict=True)
+    changes = zip(kinds, before, after._replace(credit=state.settlement_credit(name)), strict=True)
     return [(int(kind), "", name, new) for kind, old, new in changes if old != new]
 
 

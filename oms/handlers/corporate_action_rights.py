@@ -20,7 +20,6 @@ from replicated_exchange.oms.trading.payments import refusal_by_bounds
 from replicated_exchange.oms.trading.settlement_pending import (
     refusal_of_cash,
     refusal_of_shares,
-    unsettled_cash,
 )
 from replicated_exchange.oms.trading.settlement_receivables import follows_ledger
 
@@ -61,7 +60,7 @@ def check_exercise(state: ExchangeState, command: Command) -> tuple[Ledger, str,
         refuse_if(refusal_of_shares(state, account.positions[symbol], quantity))
         is_house = account.account_type == AccountType.HOUSE
         free = account.cash if is_house else available_cash(account)
-        spare = settled_part(state, account, free, unsettled_cash(state, account))
+        spare = settled_part(state, account, free)
         if spare < min(price, free):
             raise RefusedError(refusal_of_cash(state, account, price, spare))
     return state.ledger, rights.symbol, shares, price

@@ -6,7 +6,7 @@ from bisect import bisect_left
 from typing import Final
 
 from replicated_exchange.matching.types import BUY, MARKET, WITHOUT_LIMIT, opposite_side
-from replicated_exchange.oms.accounts.limits import clamped
+from replicated_exchange.oms.accounts.limits import AccountType, clamped
 from replicated_exchange.oms.commands import Command, CommandKind, EnterNotionalOrder, EnterOrder
 from replicated_exchange.oms.events import Event, RejectReason
 from replicated_exchange.oms.handlers.account_orders import with_names
@@ -20,7 +20,7 @@ from replicated_exchange.oms.trading.account_checks import (
     refusal_at_price,
     waits_for_auction,
 )
-from replicated_exchange.oms.trading.credit import buying_power
+from replicated_exchange.oms.trading.account_figures import whole_figures
 
 LEVELS_COUNTED: Final = 50
 
@@ -66,7 +66,7 @@ def _covered_shares(
     that they reach, with fees. If it covers no lot, the rejection of the whole order says why."""
     session = state.sessions.get(asked.session)
     guard = session.guard if session else None
-    if guard is None or not 0 < asked.notional <= buying_power(state, guard.account):
+    if guard is None or asked.notional <= 0 or guard.account.account_type == AccountType.HOUSE:
         return shares
     position = guard.account.position_in(guard.ledger.securities[listing.symbol])
     if asked.order_type == MARKET and waits_for_auction(listing, asked.time_in_force):
@@ -79,6 +79,9 @@ def _covered_shares(
         return refusal is not None and refusal[0] == RejectReason.BUYING_POWER
 
     if shares > listing.max_quantity or not lacks_funds(shares):
+        return shares
+    must_ask = state.partitions.peers and not state.partitions.has_all_answers(guard.account.name)
+    if must_ask or asked.notional > whole_figures(state, guard.account).buying_power:
         return shares
     covered = bisect_left(range(1, shares), True, key=lacks_funds)
     return covered if covered >= listing.lot_size else shares

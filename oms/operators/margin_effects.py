@@ -101,14 +101,16 @@ def _find_some(
             continue
         rises = [rise_of(each) for each in account.positions.values() if each.quantity]
         units += 1 + _POSITION_UNITS * len(rises)
-        before = account.maintenance if account.account_type == _MARGIN else 0
+        rest = state.rest_of(account.name)
+        equity = account.equity + rest.equity
+        before = account.maintenance + rest.maintenance if account.account_type == _MARGIN else 0
         after = before + sum(rises)
-        if after > before and account.equity < after:
+        if after > before and equity < after:
             units += _SHORTFALL_UNITS
             call = ledger.calls.open.get(account.name)
             is_late = call.deadline_ns <= state.last_time_ns if call else not rules.call_deadline_s
-            has_time = not (rules.liquidates and (is_late or 2 * account.equity < after))
-            sums = map(clamped, (account.equity, before, after))
+            has_time = not (rules.liquidates and (is_late or 2 * equity < after))
+            sums = map(clamped, (equity, before, after))
             short.append((has_time, account.name, account.is_called, *sums))
     first = tuple(sorted((*found.first, *short))[:_ACCOUNTS_NAMED])
     counts = found.total + len(short), found.liquidated + sum(not each[0] for each in short)

@@ -1,8 +1,8 @@
 """Before cash or shares leave an account, its partition asks all others about their sub-accounts.
 
 The question is the survey of the operator's command. By its end the other sub-accounts have sent
-the cash that the payout needs, and have got the cash that they lack, so the usual checks judge a
-true sub-account.
+the cash that the payout needs, and have stated their figures, so the usual checks judge the whole
+account.
 """
 
 from __future__ import annotations
@@ -20,9 +20,10 @@ from replicated_exchange.oms.handlers.bookings import halves_of
 from replicated_exchange.oms.price import format_amount, format_due, format_exactly
 from replicated_exchange.oms.state.exchange_state import ExchangeState
 from replicated_exchange.oms.state.operator_tasks import Findings
-from replicated_exchange.oms.state.partitions import Purpose, Standing
-from replicated_exchange.oms.trading.credit import surplus
-from replicated_exchange.oms.trading.partition_cash import standing_of
+from replicated_exchange.oms.state.partitions import Purpose, Standing, Topic
+from replicated_exchange.oms.trading.credit_old_rules import surplus
+from replicated_exchange.oms.trading.partition_cash import may_decide, standing_of
+from replicated_exchange.oms.trading.partition_cash_shortfall import free_cash
 from replicated_exchange.oms.trading.payments import refusal_by_reference
 
 _UNITS: Final = 20
@@ -76,22 +77,34 @@ def survey_payouts(
     if payouts and partitions.comparing:
         return (standing_of(state, None).problem,), 0, True
     if payouts and not findings:
-        for account, cash, _ in payouts:
+        for each in payouts:
+            account, cash, lacking = each.account, each.cash, _lack(state, each)
             wants.pop(account.name, None)  # that of a proposal which was dropped meanwhile
-            lacking = max(cash - surplus(state, account), 0) if cash else 0
             partitions.want(Purpose.PAYOUT, account.name, lacking, state.last_time_ns).payout = cash
         return _ASKED, _UNITS * len(payouts), False
-    if any(want.silent for each in payouts if (want := wants.get(each.account.name))):
+    asking = (each.account.name for each in payouts if each.account.name in wants)
+    if not all(may_decide(state, Purpose.PAYOUT, name) for name in asking):
         return _ASKED, 0, False
     problems = [_refusal(state, each) for each in payouts]
     return tuple(filter(None, problems))[:1], _UNITS * len(payouts), True
 
 
+def _lack(state: ExchangeState, payout: _Payout) -> int:
+    """The cash that this sub-account must fetch to bear a payout by itself."""
+    account = payout.account
+    if not state.is_divided:
+        return max(payout.cash - surplus(state, account), 0) if payout.cash else 0
+    needed = payout.value if account.account_type == AccountType.MARGIN else payout.cash
+    if needed and account.account_type == AccountType.HOUSE:
+        needed += state.settlement_credit(account.name)
+    return max(needed - free_cash(state, account), 0) if needed else 0
+
+
 def _refusal(state: ExchangeState, payout: _Payout) -> str:
-    """Each figure less the cash that has moved sums to that of the whole account, whenever each
-    sub-account was read."""
-    account, name = payout.account, payout.account.name
+    name = payout.account.name
     want = state.partitions.wants[Purpose.PAYOUT].pop(name, None)
+    if state.is_divided:
+        state.partitions.post(Topic.CASH, name)
     if want is None:
         return (
             f"not every partition has answered in time, so nothing can leave {name}: repeat the "
@@ -100,6 +113,17 @@ def _refusal(state: ExchangeState, payout: _Payout) -> str:
     standings: list[Standing] = [each for _, each in want.standings]
     if problem := next(filter(None, (each.problem for each in standings)), ""):
         return problem
+    if not state.is_divided:
+        return _refusal_by_old_rules(state, payout, standings)
+    if _lack(state, payout) and state.partitions.spendable_elsewhere(name):
+        return f"orders in other partitions are using the cash of {name}: repeat the command"
+    return ""
+
+
+def _refusal_by_old_rules(state: ExchangeState, payout: _Payout, standings: list[Standing]) -> str:
+    """Each figure less the cash that has moved sums to that of the whole account, whenever each
+    sub-account was read."""
+    account, name = payout.account, payout.account.name
     own = standing_of(state, account)
     others = sum(each.surplus - each.moved for each in standings) - own.moved
     may_owe = account.account_type == AccountType.HOUSE and not payout.cash

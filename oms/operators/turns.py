@@ -35,6 +35,7 @@ from replicated_exchange.oms.state.work import OF_A_TASK, Cursor, JobKind
 from replicated_exchange.oms.trading.dividend_orders import is_adjusting
 from replicated_exchange.oms.trading.kill_switch import watch_limits
 from replicated_exchange.oms.trading.market_changes import market_is_changing
+from replicated_exchange.oms.trading.partition_cash import may_decide
 from replicated_exchange.oms.trading.work import (
     Piece,
     has_needs,
@@ -136,7 +137,8 @@ def _operate_some(state: ExchangeState, subject: str, cursor: Cursor, room: int)
 def _only_awaits_partitions(state: ExchangeState) -> bool:
     """Whether the job can rest until the answers of other partitions, or their deadline, start it
     again."""
-    is_asking = any(each.silent for each in state.partitions.wants[Purpose.PAYOUT].values())
+    payers = state.partitions.wants[Purpose.PAYOUT]
+    is_asking = not all(may_decide(state, Purpose.PAYOUT, each) for each in payers)
     is_asking = is_asking or state.summaries.awaited_ns > 0
     return is_asking and not (state.work.waiting or state.cancels.waiting)
 

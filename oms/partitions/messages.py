@@ -23,6 +23,7 @@ from replicated_exchange.oms.state.partitions import MARKET, Partitions, Peer, T
 from replicated_exchange.oms.trading.kill_switch import watch_limits
 from replicated_exchange.oms.trading.lost_history import note_compared, note_peers, take_loss
 from replicated_exchange.oms.trading.margin_calls import follow_calls_elsewhere
+from replicated_exchange.oms.trading.partition_reports import forget_reports
 from replicated_exchange.oms.trading.work import NotNow, room_of_a_command, spend
 
 
@@ -136,6 +137,7 @@ def take_messages(state: ExchangeState, command: Command) -> list[Event]:
     events: list[Event] = []
     if since_ns > peer.since_ns:
         state.summaries.forget(source)
+        forget_reports(state, source)
         state.lost_history.elsewhere.pop(source, None)
         if peer.since_ns:
             partitions.post(Topic.EARLIER_HISTORY, to=[source])

@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from itertools import chain, islice
 from typing import TYPE_CHECKING, Final
 
 from replicated_exchange.oms.partitions.common_data import common_names
 from replicated_exchange.oms.partitions.messages import TOPICS
 from replicated_exchange.oms.state.exchange_state import ExchangeState
-from replicated_exchange.oms.state.partitions import Link, Topic, wait_text
+from replicated_exchange.oms.state.partitions import Link, Purpose, Topic, wait_text
+from replicated_exchange.oms.trading.dates import due_run, wait_of_runs
 from replicated_exchange.oms.trading.market_changes import market_is_changing
 
 if TYPE_CHECKING:
@@ -32,13 +34,31 @@ def partition_facts(state: ExchangeState) -> answers.Partition:
         "since_ns": partitions.since_ns,
         "comparing": list(partitions.comparing),
         "peers": peers,
-        "is_changing": market_is_changing(state) or bool(state.cancels.waiting),
+        "is_changing": market_is_changing(state)
+        or bool(state.cancels.waiting)
+        or _prepares_run(state),
     }
+
+
+def _prepares_run(state: ExchangeState) -> bool:
+    partitions = state.partitions
+    if wait_of_runs(state):
+        return not partitions.mute
+    return bool(partitions.postponed and due_run(state, state.last_time_ns))
+
+
+def _waits_by_silence(state: ExchangeState) -> Iterator[str]:
+    if state.is_divided and state.partitions.mute:
+        yield from filter(None, [wait_of_runs(state)])
+        for name, want in islice(state.partitions.wants[Purpose.CALL].items(), 1):
+            silent = " and ".join(map(str, want.silent))
+            yield f"a call of {name} waits for the answer of partition {silent}"
 
 
 def partition_warnings(state: ExchangeState) -> list[str]:
     number, comparing = state.partitions.number, state.partitions.comparing
-    return [f"partition {number} {wait_text(number, comparing)}"] if comparing else []
+    waits = [f"{each}: see `exchange partitions check`" for each in _waits_by_silence(state)]
+    return [f"partition {number} {wait_text(number, comparing)}"] if comparing else waits
 
 
 def partition_metrics(state: ExchangeState) -> list[tuple[str, str, str, int]]:

@@ -21,7 +21,7 @@ from replicated_exchange.oms.events import Event
 from replicated_exchange.oms.state.exchange_state import ExchangeState
 from replicated_exchange.oms.state.names import NAMES_NO_ORDER, Names, number_name
 from replicated_exchange.oms.state.order_state import Order
-from replicated_exchange.oms.state.partitions import Attempt, CashLacking, Purpose, line_of
+from replicated_exchange.oms.state.partitions import Attempt, CashLacking, Purpose, Topic, line_of
 from replicated_exchange.oms.state.sessions import Session
 from replicated_exchange.oms.trading.work import spend
 
@@ -64,32 +64,36 @@ def carry_out(
 ) -> list[Event]:
     """Call the handler of a command in a partition. If its order has to wait, put it at the head of
     its session's queue."""
-    session = state.sessions.get(command[1]) if command[0] in _MAY_WAIT else None
+    allocates = command[0] == CommandKind.ALLOCATE_SHARES and state.is_divided
+    session = state.sessions.get(command[1]) if command[0] in _MAY_WAIT or allocates else None
     if session is None or session.guard is None:
         return handler(state, command)
     partitions, names, allowance = state.partitions, session.names, _allowance_of(session.guard)
+    account = session.account.account
     try:
         partitions.attempt = Attempt.FIRST
         if session.name in partitions.retries:
-            del partitions.retries[session.name]
+            partitions.answers = {account: partitions.retries.pop(session.name)}
             partitions.attempt = Attempt.LAST
             _offer_names_again(state, session, command)
         return handler(state, command)
     except CashLacking as lacking:
         for name, value in zip(_ALLOWANCE, allowance, strict=True):
             setattr(session.guard, name, value)
-        _wait(state, session, command, lacking.amount)
+        _wait(state, session, command, lacking)
         return []
     finally:
-        partitions.attempt, session.names = Attempt.NONE, names
+        if partitions.answers and state.is_divided:  # the others may wait for this verdict
+            partitions.post(Topic.CASH, account)
+        partitions.attempt, partitions.answers, session.names = Attempt.NONE, {}, names
 
 
-def _wait(state: ExchangeState, session: Session, command: Command, amount: int) -> None:
+def _wait(state: ExchangeState, session: Session, command: Command, lack: CashLacking) -> None:
     if command[0] == CommandKind.ENTER_NUMBERED_ORDER:
         session.names.bind(number_name(command[2] & HIGHEST_CHANNEL, command[3]), NAMES_NO_ORDER)
-    account, now_ns = session.account.account, state.last_time_ns
+    account, now_ns = lack.account, state.last_time_ns
     state.partitions.retries[session.name] = None
-    state.partitions.want(Purpose.ORDER, account, amount, now_ns)
+    state.partitions.want(Purpose.ORDER, account, lack.amount, now_ns)
     state.waiting.put_back(session.name, now_ns, line_of(account), as_tuples(command))
     spend(state, _WAIT_UNITS)  # so the dispatcher looks at the session's queue
 

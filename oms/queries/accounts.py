@@ -30,6 +30,7 @@ from replicated_exchange.oms.state.exchange_state import ExchangeState
 from replicated_exchange.oms.state.read_steps import Steps, Stepwise, found_in, mapped
 from replicated_exchange.oms.state.reference_data import Account, Instrument
 from replicated_exchange.oms.trading.account_checks import available_to_buy
+from replicated_exchange.oms.trading.account_figures import figures_of
 from replicated_exchange.oms.trading.daily_results import daily_result
 from replicated_exchange.oms.trading.payouts import are_payouts_blocked
 
@@ -219,7 +220,11 @@ def _instrument_row(state: ExchangeState, instrument: Instrument) -> answers.Ins
 
 
 def _sums(state: ExchangeState, account: AccountState) -> answers.AccountSums:
+    figures: answers.OfSubAccount = {}
+    if state.is_divided:
+        figures["figures"] = figures_of(state, account).numbers()
     return {
+        **figures,
         "type": AccountType(account.account_type).name.lower(),
         "cash": account.cash,
         "available": available_to_buy(state, account),

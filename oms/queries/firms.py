@@ -21,7 +21,7 @@ from replicated_exchange.oms.events.users import TO_WEB_GATEWAYS
 from replicated_exchange.oms.queries.accounts import account_row
 from replicated_exchange.oms.state.customers_idle import if_awake
 from replicated_exchange.oms.state.exchange_state import ExchangeState
-from replicated_exchange.oms.trading.margin_calls import call_facts
+from replicated_exchange.oms.trading.margin_calls import call_facts, has_only_copies
 
 ACCOUNTS_PER_PAGE: Final = 100
 ACCOUNTS_ADDED_UP = 1_000
@@ -68,7 +68,7 @@ def _totals(state: ExchangeState, firm: str, after: str) -> dict[str, Any]:
         "cash": clamped(idle_cash + sum(each.cash for each in accounts)),
         "equity": clamped(idle_cash + sum(each.equity for each in accounts)),
         "day_result": clamped(ended + sum(each.equity - each.equity_before for each in accounts)),
-        "calls": sum(each.is_called for each in accounts),
+        "calls": 0 if has_only_copies(state) else sum(each.is_called for each in accounts),
         "next": some[-1] if some and first + len(some) < len(names) else "",
     }
 

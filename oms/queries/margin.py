@@ -3,6 +3,7 @@ query never blocks a node for long."""
 
 from __future__ import annotations
 
+from collections.abc import Collection
 from itertools import islice
 from typing import TYPE_CHECKING, Final, cast
 
@@ -13,8 +14,7 @@ from replicated_exchange.oms.accounts.margin_calls import CallReason, Calls
 from replicated_exchange.oms.accounts.payout_texts import WITHHELD_KEYS
 from replicated_exchange.oms.price import format_cents
 from replicated_exchange.oms.state.exchange_state import ExchangeState
-from replicated_exchange.oms.trading.credit import withheld
-from replicated_exchange.oms.trading.margin_calls import call_facts, credit_facts
+from replicated_exchange.oms.trading.margin_calls import call_facts, credit_facts, has_only_copies
 from replicated_exchange.oms.trading.margin_liquidation import obstacle
 from replicated_exchange.oms.trading.marks import far_marks
 
@@ -26,13 +26,13 @@ _CALLS_NAMED: Final = 5
 
 
 def payout_facts(state: ExchangeState, account: AccountState) -> answers.Payout:
-    _, power, _, free, _, *unsettled = credit_facts(state, account)
+    _, power, _, free, _, *optional = credit_facts(state, account)
     is_held = state.clearing.switches.settled_cash
     settled: answers.Payout = (
-        {"settled_cash": clamped(account.cash - unsettled[0])} if is_held else {}
+        {"settled_cash": clamped(account.cash - optional[0])} if is_held else {}
     )
-    if waiting := withheld(state, account):
-        settled["withheld"] = dict(zip(WITHHELD_KEYS, map(clamped, waiting), strict=True))
+    for waiting in filter(None, optional[3:4]):
+        settled["withheld"] = dict(zip(WITHHELD_KEYS, waiting, strict=True))
     return {"buying_power": power, "withdrawable": free, **settled}
 
 
@@ -49,13 +49,17 @@ def rate_facts(ledger: Ledger, account: AccountState) -> answers.Rates:
     return {**cast("answers.Rates", rates), "own_rates": names, "raised_from": lower}
 
 
+def _called(state: ExchangeState) -> Collection[str]:
+    return () if state.ledger is None or has_only_copies(state) else state.ledger.calls.open
+
+
 def call_metrics(state: ExchangeState) -> list[tuple[str, str, str, int]]:
     """(name, help, type, value) of the metrics about calls, marks and long work."""
     calls = Calls() if state.ledger is None else state.ledger.calls
     orders, waiting = calls.liquidation_orders, len(state.work.waiting) + len(state.cancels.waiting)
     far = len(far_marks(state))
     return [
-        ("open_calls", "Accounts that have a margin call", "gauge", len(calls.open)),
+        ("open_calls", "Accounts that have a margin call", "gauge", len(_called(state))),
         ("calls_total", "Margin calls since the exchange started", "counter", calls.issued),
         (
             "liquidation_orders_total",
@@ -74,9 +78,11 @@ def call_warnings(state: ExchangeState, now_ns: int) -> list[str]:
     page of calls that wait. O(calls)."""
     if (ledger := state.ledger) is None:
         return []
-    called = [ledger.accounts[name] for name in ledger.calls.open]
+    called = [ledger.accounts[name] for name in _called(state)]
     debts = (
-        f"{each.name} is worth {format_cents(each.equity)}" for each in called if each.equity < 0
+        f"{each.name} is worth {format_cents(equity)}"
+        for each in called
+        if (equity := each.equity + state.rest_of(each.name).equity) < 0
     )
     is_active = ledger.margin_rules.liquidates and state.market_hours_started
     waits = (
@@ -100,10 +106,11 @@ def calls_page(state: ExchangeState, first: int) -> answers.Calls:
     if ledger is None:
         return {"is_counted": False, "total": 0, "issued": 0, "liquidation_orders": 0, "calls": []}
     rows: list[answers.Call] = []
-    for name in islice(ledger.calls.open, max(first, 0), max(first, 0) + CALLS_PER_PAGE):
+    for name in islice(_called(state), max(first, 0), max(first, 0) + CALLS_PER_PAGE):
         account = ledger.accounts[name]
         reason, equity, maintenance, amount, since_ns, deadline_ns, *_ = call_facts(state, account)
         has_positions = any(each.quantity for each in account.positions.values())
+        has_positions |= state.rest_of(name).positions > 0
         rows.append(
             {
                 "account": name,
@@ -118,7 +125,7 @@ def calls_page(state: ExchangeState, first: int) -> answers.Calls:
         )
     return {
         "is_counted": True,
-        "total": len(ledger.calls.open),
+        "total": len(_called(state)),
         "issued": ledger.calls.issued,
         "liquidation_orders": ledger.calls.liquidation_orders,
         "calls": rows,

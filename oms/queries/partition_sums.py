@@ -12,7 +12,8 @@ from itertools import chain
 from operator import itemgetter
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
-from replicated_exchange.oms.accounts.limits import Status
+from replicated_exchange.oms.accounts.figures import Figures, whole
+from replicated_exchange.oms.accounts.limits import Status, clamped
 from replicated_exchange.oms.accounts.payout_texts import WITHHELD_KEYS
 from replicated_exchange.oms.price import BASIS_POINTS
 
@@ -84,10 +85,12 @@ def _united(tables: list[Row]) -> Row:
 
 _WITH_CASH: Final = ("cash", "settled_cash", "equity", "equity_before", "withdrawable")
 _OF_ACCOUNT: Final[dict[str, Rule]] = {
-    **_sums(*_WITH_CASH, "moved", "margin", "maintenance", "day_result", "realized", "unrealized"),
+    **_sums(*_WITH_CASH, "margin", "maintenance", "day_result", "realized", "unrealized"),
     **_sums("gross_value", "net_value", "bought_value", "sold_value", "orders", "order_count"),
     **dict.fromkeys(("available", "buying_power", "unsettled"), _sum_if_stated),
     "withheld": row(**_sums(*WITHHELD_KEYS)),
+    "figures": list,
+    "moved": list,
     "has_call": any,
     "call": first_set,
     "status": _strictest,
@@ -111,16 +114,18 @@ def account_report(parts: Sequence[AccountReported], *, is_whole: bool = True) -
         "withheld": lambda parts: tuple(map(sum, zip(*filter(None, parts), strict=True))),
     }
     total = _fields(_OF_ACCOUNT | own, (each._asdict() for each in parts))
-    return parts[0]._replace(**_completed(total, is_whole), moved=0)
+    return parts[0]._replace(**_completed(total, is_whole), moved=0, figures=())
 
 
 def _completed(total: Row, is_whole: bool) -> Row:
     """Correct the plain sums for the cash in transit, and for a call."""
     # Cash less moved cash does not change with a move. So the sum of `moved` is the cash that the
     # answers count twice, or below 0 the cash in transit. Without all of them it means nothing.
-    moved = total.pop("moved", 0)
-    in_transit = -moved if is_whole else 0
+    moved, figures = total.pop("moved", []), [*filter(None, total.pop("figures", ()))]
+    in_transit = -sum(moved) if is_whole else 0
     total |= {name: total[name] + in_transit for name in _WITH_CASH if name in total}
+    if is_whole and figures and len(figures) == len(moved):  # rules 6 state none
+        return _with_credit(total, whole(map(Figures.of_numbers, figures)))
     # A call in one sub-account restricts all, also those that have not heard of it yet.
     is_called = total.get("has_call") or total.get("call")
     if total.get("available", -1) >= 0:
@@ -133,11 +138,23 @@ def _completed(total: Row, is_whole: bool) -> Row:
     return total
 
 
+def _with_credit(total: Row, figures: Figures) -> Row:
+    """These values are no sums: a loss in one sub-account offsets a gain in another."""
+    for name in total.keys() & {"available", "buying_power", "withdrawable"}:
+        total[name] = clamped(getattr(figures, name))
+    withheld = tuple(map(clamped, figures.withheld))
+    if isinstance(total.pop("withheld", None), tuple):
+        total["withheld"] = withheld
+    elif withheld and "withdrawable" in total:
+        total["withheld"] = dict(zip(WITHHELD_KEYS, withheld, strict=True))
+    return total
+
+
 def sub_account(part: Row | None) -> Row | None:
     """One sub-account on its own, without the values that it states only for the sum."""
     if part is None:
         return None
-    own = {name: value for name, value in part.items() if name != "moved"}
+    own = {name: value for name, value in part.items() if name not in ("moved", "figures")}
     return own | ({"withdrawable": 0} if own.get("withdrawable", 0) < 0 else {})
 
 

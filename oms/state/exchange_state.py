@@ -19,6 +19,7 @@ from replicated_exchange.matching.stop_orders import StopOrders
 from replicated_exchange.matching.types import BUY, BookOrder
 from replicated_exchange.oms.accounts.fee_rates import Rate, Tariff
 from replicated_exchange.oms.accounts.fees import Fees
+from replicated_exchange.oms.accounts.figures import NOTHING, Figures
 from replicated_exchange.oms.accounts.ledger import (
     AccountState,
     Ledger,
@@ -400,7 +401,8 @@ class ExchangeState:
         """Record the statuses that apply to a session."""
         account = session.account
         statuses = self.statuses.applying_to(account.firm, account.account, session.name)
-        statuses += self.kyc.restrictions(account.account) + self.partitions.restrictions()
+        statuses += self.kyc.restrictions(account.account)
+        statuses += self.partitions.restrictions(account.account)
         if self.lost_history.uncompared:
             statuses += ({"": int(Status.REDUCING)},)
         session.statuses = statuses + self.clearing.late_symbols(account.account)
@@ -420,6 +422,20 @@ class ExchangeState:
             self.statuses.set_called(account, True)
         for session in self.sessions.values() if peers else ():
             self.note_status(session)
+
+    @property
+    def is_divided(self) -> bool:
+        """Whether each account is judged together with its sub-accounts in other partitions."""
+        return bool(self.partitions.peers) and self.rules.judges_whole_accounts
+
+    def rest_of(self, account: str) -> Figures:
+        """All that an account has and owes outside this partition."""
+        return self.partitions.rest_of(account) if self.is_divided else NOTHING
+
+    def settlement_credit(self, account: str) -> int:
+        """An account has it once, at home. Other partitions get it as cash."""
+        member = self.clearing.members.get(account)
+        return member.credit if member and (self.partitions.is_home or not self.is_divided) else 0
 
     def note_limit_shares(self) -> None:
         """Give a new or restored ledger this partition's share of the limits."""

@@ -10,6 +10,7 @@ from typing import Any, Final, NamedTuple, TypeAlias
 
 from sortedcontainers import SortedDict
 
+from replicated_exchange.oms.accounts.figures import NOTHING, Figures, added
 from replicated_exchange.oms.accounts.limits import Status, stored
 from replicated_exchange.oms.commands import HOME, PARTITIONS_MAX, as_tuples
 from replicated_exchange.oms.state.big_dict import BigDict
@@ -54,6 +55,8 @@ class Purpose(IntEnum):
     MARGIN = 3
     CALL = 4  # the last request before a margin call
     PAYOUT = 5
+    SETTLEMENT = 6  # no run starts before the answers
+    LIQUIDATION = 7
 
 
 WAIT_NS: Final[dict[int, int]] = {
@@ -62,7 +65,11 @@ WAIT_NS: Final[dict[int, int]] = {
     Purpose.MARGIN: 5 * _SECOND_NS,
     Purpose.CALL: 5 * _SECOND_NS,
     Purpose.PAYOUT: 2 * _SECOND_NS,
+    Purpose.SETTLEMENT: 5 * _SECOND_NS,
+    Purpose.LIQUIDATION: 2 * _SECOND_NS,
 }
+DECISIONS: Final = Purpose.ORDER, Purpose.PAYOUT, Purpose.LIQUIDATION
+"""They use up what the whole account has, so only one partition at a time may make one."""
 
 
 class Attempt(IntEnum):
@@ -76,12 +83,28 @@ class Attempt(IntEnum):
 class CashLacking(Exception):
     """An order must wait for cash. Its handler has only used its names and its rate allowance."""
 
-    def __init__(self, amount: int) -> None:
-        self.amount = amount
+    def __init__(self, account: str, amount: int) -> None:
+        self.account, self.amount = account, amount
+
+
+class Report(NamedTuple):
+    """What a sub-account states about itself. See oms/trading/partition_reports.py."""
+
+    figures: Figures = NOTHING
+    free: int = 0  # the cash that it can give; below 0 it lacks so much
+    relies_on_others: bool = False
+    is_deciding: bool = False  # see DECISIONS
+    is_unsure: bool = False  # it has lost history, and has yet to compare its cash
+    has_new_marks: bool = False  # they cause a call only if the next revaluation confirms them
+    owes_shares: bool = False  # as a cash account
+    call: tuple[int, ...] | None = None  # a Call or (); None while home has no verdict
+    rank: tuple[int, int, int, str] | None = None  # of the position that it would liquidate now
+    obstacle: str = ""  # of its liquidation
 
 
 class Standing(NamedTuple):
-    """A sub-account's answer to the question whether its account may pay out."""
+    """A sub-account's answer to the question whether its account may pay out. From rules 7 on it
+    has only the `problem`."""
 
     surplus: int = 0  # the settled cash that it can spare; below 0 it lacks so much
     moved: int = (
@@ -130,6 +153,7 @@ class Peer:
     unbooked: dict[str, tuple[int, int]] = field(default_factory=dict)
     """Its totals (sent, received) for accounts that this partition does not have yet."""
     called: dict[str, None] = field(default_factory=dict)  # the accounts with a call there
+    reports: BigDict[str, Report] = field(default_factory=BigDict)  # the latest, by account
     outbox: SortedDict[int, tuple[int, str]] = field(default_factory=SortedDict)
     """By version: the topics and names whose present values it must read. Each appears once."""
     versions: BigDict[tuple[int, str], int] = field(default_factory=BigDict)
@@ -182,6 +206,7 @@ _TABLES: Final = (
         "refused_until_ns",
         "actions",
         "halted_ns",
+        *("stated", "floors", "postponed"),
     ),
 )
 
@@ -189,7 +214,7 @@ _TABLES: Final = (
 class Partitions:
     """`peers` is empty while the exchange has one partition."""
 
-    __slots__ = (*_HEAD, *_TABLES, "attempt", "halts", "peers", "wants")
+    __slots__ = (*_HEAD, *_TABLES, "attempt", "answers", "halts", "peers", "wants")
 
     def __init__(self, rows: Iterable[Sequence[Any]] = ()) -> None:
         """Start alone, or restore from the result of `rows`."""
@@ -210,8 +235,16 @@ class Partitions:
         self.keeps: dict[str, int] = {}  # by account: see KeepCash
         self.wants: dict[int, dict[str, Want]] = {int(each): {} for each in Purpose}
         """By purpose and account, the earliest deadline first."""
-        self.retries: dict[str, None] = {}  # the sessions whose next order has waited for cash
-        self.refused_until_ns: dict[str, int] = {}  # by account: no order waits until then
+        self.retries: dict[str, tuple[int, ...] | None] = {}
+        """The sessions whose next order has waited for cash, with the partitions that stayed
+        silent. None stands for a wait that lasts, or that has not needed all answers."""
+        self.stated = BigDict[str, int]()
+        """By account: a checksum of what the last round has stated, or 0 after a later message."""
+        self.floors: dict[str, int] = {}  # by account: what only new cash covers (gain_holds.py)
+        self.postponed: dict[int, None] = {}  # the dates of the runs that wait for cash
+        self.answers: dict[str, tuple[int, ...] | None] = {}
+        """Only within a command: its entry of `retries`, by account."""
+        self.refused_until_ns: dict[str, int] = {}  # by account: see `note_lack`
         self.halts: dict[str, Halts] = {}
         self.actions: dict[str, tuple[Any, ...]] = {}
         """By kind: the latest command of home that all partitions carry out, with its time."""
@@ -231,6 +264,8 @@ class Partitions:
                 self.peers[number].links[account] = Link(int(sent), int(received), *rest)
             case "unbooked", (number, account, sent, received):
                 self.peers[number].unbooked[account] = int(sent), int(received)
+            case "report", (number, account, figures, *rest):
+                self.peers[number].reports[account] = Report(Figures(*figures), *rest)
             case "called", (number, account):
                 self.peers[number].called[account] = None
             case "outbox", (number, *message):
@@ -254,6 +289,8 @@ class Partitions:
                 yield "link", number, account, *map(stored, link[:2]), *link[2:]
             for account, totals in peer.unbooked.items():
                 yield "unbooked", number, account, *map(stored, totals)
+            for account, report in peer.reports.items():
+                yield "report", number, account, tuple(report.figures), *report[1:]
             yield from (("called", number, account) for account in peer.called)
             yield from (("outbox", number, at, *key) for at, key in peer.outbox.items())
         for purpose, wants in self.wants.items():
@@ -272,6 +309,8 @@ class Partitions:
 
     def post(self, topic: Topic, name: str = "", to: Iterable[int] | None = None) -> None:
         """Have some other partitions, or all, read the present value of a name."""
+        if topic == Topic.CASH and name in self.stated:
+            self.stated[name] = 0
         for number in self.peers if to is None else to:
             self.version += 1
             self.peers[number].post(self.version, int(topic), name)
@@ -296,9 +335,10 @@ class Partitions:
         """The strictest halt of a party or of the market that has not ended."""
         return max((level for _, level in self.halts.get(name, {}).values()), default=0)
 
-    def restrictions(self) -> tuple[dict[str, int], ...]:
+    def restrictions(self, account: str) -> tuple[dict[str, int], ...]:
         """The entry of Session.statuses that sends all orders through refusal_of_session."""
-        return ({"": int(Status.SUSPENDED)},) if self.comparing else ()
+        is_checked = self.comparing or (self.peers and self.dependents(account))
+        return ({"": int(Status.SUSPENDED)},) if is_checked else ()
 
     # --- cash -------------------------------------------------------------------------------------
 
@@ -313,17 +353,18 @@ class Partitions:
         self.post(Topic.CASH, account)
         return want
 
-    def note_lack(self, account: str, amount: int, now_ns: int) -> None:
+    def note_lack(self, account: str, amount: int, now_ns: int, burst: int = 1) -> None:
         """An order is about to be rejected for lack of cash or credit. Raises CashLacking if it may
-        wait for the other sub-accounts instead."""
-        refused = self.refused_until_ns
-        if self.attempt == Attempt.FIRST and now_ns >= refused.get(account, 0):
-            raise CashLacking(amount)
+        wait for the other sub-accounts instead. Only `burst` orders a second wait in vain."""
+        refused, each_ns = self.refused_until_ns, _SECOND_NS // burst
+        until_ns = max(refused.get(account, 0), now_ns) + each_ns
+        if self.attempt == Attempt.FIRST and until_ns <= now_ns + _SECOND_NS:
+            raise CashLacking(account, amount)
         if self.attempt == Attempt.LAST:
             while (oldest := next(iter(refused), "")) and refused[oldest] <= now_ns:
                 del refused[oldest]
             refused.pop(account, None)
-            refused[account] = now_ns + _SECOND_NS
+            refused[account] = min(until_ns, now_ns + _SECOND_NS)
 
     def holds_line(self, line: str) -> bool:
         """Whether a line is that of an account whose orders still wait for cash."""
@@ -340,3 +381,32 @@ class Partitions:
 
     def is_called_elsewhere(self, account: str) -> bool:
         return any(account in peer.called for peer in self.peers.values())
+
+    # --- the rest of an account, as it was last stated --------------------------------------------
+
+    def reports(self, account: str) -> list[Report]:
+        return [each for peer in self.peers.values() if (each := peer.reports.get(account))]
+
+    def dependents(self, account: str) -> list[Figures]:
+        """The other sub-accounts that rely on this one."""
+        return [each.figures for each in self.reports(account) if each.relies_on_others]
+
+    def rest_of(self, account: str) -> Figures:
+        """The other sub-accounts, and the cash in transit."""
+        rest = added(each.figures for each in self.reports(account))
+        return rest.with_cash(-rest.moved - self.moved(account))
+
+    def spendable_elsewhere(self, account: str) -> int:
+        """The cash that other sub-accounts can spend without asking, now or when it arrives."""
+        reports = self.reports(account)
+        in_transit = -self.moved(account) - sum(each.figures.moved for each in reports)
+        return sum(max(each.free, 0) for each in reports) + max(in_transit, 0)
+
+    def has_all_answers(self, account: str) -> bool:
+        """Whether the current order has waited for them, and may draw on the whole account."""
+        return self.answers.get(account) == ()
+
+    def is_spread(self, account: str) -> bool:
+        """Whether another partition may have a part of an account."""
+        peers = self.peers.values()
+        return not self.is_home or any(account in x.reports or account in x.links for x in peers)

@@ -130,12 +130,13 @@ def refusal_of_entry_by_account(
         refusal = refusal_of_more(state, position, side, quantity, quantity * price)
     if refusal is None and account.tracks_margin:
         loss = loss_of_order(position, order, quantity, price, listing)
-        refusal = refusal_of_margin(position, side, quantity, quantity * price, loss, rules)
+        refusal = refusal_of_margin(state, position, side, quantity, quantity * price, loss)
     if refusal is not None:
+        reason = refusal[0]
         if state.partitions.attempt:
             refusal = note_lack_of_entry(state, refusal, position, order, price, listing)
         price = _best_price_for(order, listing) if rules.market_orders_use_all_funds else 0
-        if refusal[0] != RejectReason.BUYING_POWER or not price:
+        if reason != RejectReason.BUYING_POWER or not price:
             return refusal
         if at_best := refusal_at_price(state, position, side, quantity, price):
             return refusal if state.partitions.attempt else at_best
@@ -174,7 +175,7 @@ def refusal_at_price(
     refusal = refusal_of_more(state, position, side, shares, shares * price)
     if refusal is None and position.account.tracks_margin:
         loss = shares * position.loss_per_share(price if side == BUY else -price)
-        refusal = refusal_of_margin(position, side, shares, shares * price, loss, state.rules)
+        refusal = refusal_of_margin(state, position, side, shares, shares * price, loss)
     return refusal
 
 
@@ -196,11 +197,11 @@ def refusal_of_funds(
     state: ExchangeState, position: Position, order: Order, price: int, listing: Listing
 ) -> Refusal | None:
     """Check that an account can hold the rest of an order, which holds nothing, at this price."""
-    quantity, side, rules = order.leaves_qty, order.side, state.rules
+    quantity, side = order.leaves_qty, order.side
     refusal = refusal_of_more(state, position, side, quantity, quantity * price)
     if refusal is None and position.account.tracks_margin:
         loss = loss_of_order(position, order, quantity, price, listing)
-        refusal = refusal_of_margin(position, side, quantity, quantity * price, loss, rules)
+        refusal = refusal_of_margin(state, position, side, quantity, quantity * price, loss)
     return refusal
 
 
@@ -234,7 +235,7 @@ def refusal_of_replace_by_account(
         loss = loss_of_order(position, changed, quantity, price, listing)
         loss -= order.held_qty * position.loss_per_share(order.worst_price)
         change = changed.side, more, more_value, loss
-        refusal = refusal or refusal_of_margin(position, *change, rules)
+        refusal = refusal or refusal_of_margin(state, position, *change)
     if refusal is not None and state.partitions.attempt:
         return note_refusal(state, refusal, position, changed.side, more, more_value, loss)
     return refusal or refusal_of_mark(order, changed.side, more)
@@ -252,9 +253,15 @@ def refusal_of_mark(order: Order, side: int, more: int) -> Refusal | None:
 
 
 def refusal_of_more(
-    state: ExchangeState, position: Position, side: int, shares: int, value: int
+    state: ExchangeState,
+    position: Position,
+    side: int,
+    shares: int,
+    value: int,
+    is_open: bool = False,
 ) -> Refusal | None:
-    """Check a signed change in the shares and value of open orders. Changes nothing."""
+    """Check a signed change in the shares and value of open orders. Changes nothing. `is_open` is
+    that of `refusal_of_margin`."""
     account, rules = position.account, state.rules
     firm = account.firm
     if (
@@ -264,8 +271,8 @@ def refusal_of_more(
         return refusal
     if side == BUY and account.account_type == _CASH:
         late, ledger = account.late_cash, state.ledger
-        if late or (ledger is not None and ledger.has_cycles):
-            late = late_for_purchase(state, position, shares)
+        if late or (ledger is not None and ledger.has_cycles) or state.partitions.peers:
+            late = late_for_purchase(state, position, shares, is_open)
         if value > 0 and account.held_buys + value > account.cash - late:
             facts = f"{format_amount(account.held_buys)} held for open orders"
             found = f"{account.name}: {facts}, {format_amount(value)} more{late_text(late)}"

@@ -80,7 +80,7 @@ def book(
     account.equity += value
     if not is_result:
         account.equity_before += value
-    if amount > 0 and (reason in _CAPITAL or reason == BookingReason.PARTITION_MOVE):
+    if amount > 0 and reason in _CAPITAL:
         state.gain_holds.note_deposit(account.name, amount)
     moved = amount, security, quantity, cost
     return report_booking(state, account, reason, *moved, reference=reference, note=note)

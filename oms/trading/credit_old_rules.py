@@ -12,13 +12,20 @@ from typing import Final
 from replicated_exchange.oms.accounts.cost import share
 from replicated_exchange.oms.accounts.ledger import AccountState, Ledger, Position
 from replicated_exchange.oms.accounts.limits import AccountType
-from replicated_exchange.oms.price import format_amount, format_due, format_exactly
+from replicated_exchange.oms.price import BASIS_POINTS, format_amount, format_due, format_exactly
 from replicated_exchange.oms.state.exchange_state import ExchangeState
-from replicated_exchange.oms.trading.account_checks import available_cash
+from replicated_exchange.oms.state.signups import BLOCK_NOTE
+from replicated_exchange.oms.trading.account_checks import available_cash, available_to_buy
 from replicated_exchange.oms.trading.margin_checks import borrows_shares, credit_of
+from replicated_exchange.oms.trading.settlement_pending import unsettled_cash
+from replicated_exchange.oms.trading.settlement_receivables import (
+    credit_of_awaited_shares,
+    follows_ledger,
+)
 from replicated_exchange.oms.version import Rules
 
 _MARGIN: Final = int(AccountType.MARGIN)
+_PLENTY: Final = 2**96
 _HOUSE: Final = int(AccountType.HOUSE)
 
 
@@ -77,6 +84,8 @@ def withdrawable(state: ExchangeState, account: AccountState) -> int:
     """The cash that an account does not need, and has not gained today. O(positions)."""
     ledger, rules = state.ledger, state.rules
     assert ledger is not None, "nobody counts"
+    if account.is_called and account.account_type == _MARGIN:
+        return 0
     free, at_cost = available_cash(account, rules), rules.pays_out_at_cost
     held = account.positions.values()
     is_house = account.account_type == _HOUSE
@@ -222,3 +231,57 @@ def refusal_of_shares_by_the_firm(
     if rules.pays_out_at_cost:
         value = share(value_of(position), shares, position.quantity)
     return refusal_by_the_firm(ledger, position.account, value, rules)
+
+
+def buying_power(state: ExchangeState, account: AccountState) -> int:
+    assert state.ledger is not None, "nobody counts"
+    available = available_to_buy(state, account)
+    if account.account_type != _MARGIN:
+        return available
+    rates = state.ledger.usual_rates(account)
+    power = available * BASIS_POINTS // rates.initial_long_bps
+    if credit_of(account, state.rules) < rates.min_equity:
+        power = min(power, max(account.cash - account.held_buys - account.held_fees(), 0))
+    return 0 if account.is_called else power
+
+
+def own_cash(state: ExchangeState, account: AccountState) -> int:
+    """The cash of a margin account beyond the shares that it owes."""
+    if account.account_type != _MARGIN or not follows_ledger(state):
+        return account.cash
+    return account.cash + sum(value_of(x) for x in account.positions.values() if x.quantity < 0)
+
+
+def settled_part(state: ExchangeState, account: AccountState, free: int, unsettled: int) -> int:
+    """The part of `withdrawable` that remains without the money that has not settled. A margin
+    account may borrow beyond its cash, but not against that money or what it awaits for nothing."""
+    if (
+        account.account_type == AccountType.CASH and account.held_buys
+    ):  # they need cash that is in time
+        free = min(free, available_to_buy(state, account))
+    means = own_cash(state, account)
+    if free > means:
+        means = max(means, free - credit_of_awaited_shares(state, account))
+    return min(free, max(means - unsettled, 0))
+
+
+def surplus(state: ExchangeState, account: AccountState) -> int:
+    """The settled cash that a sub-account can spare. Below 0, it lacks so
+    much before it could spare any. Cash raises each bound of `withdrawable` by its amount, so this
+    is the result with plenty of cash, less that cash."""
+    account.pay(_PLENTY)
+    try:
+        free, unsettled = withdrawable(state, account), unsettled_cash(state, account)
+        return free and settled_part(state, account, free, unsettled) - _PLENTY
+    finally:
+        account.pay(-_PLENTY)
+
+
+def shown_as_free(state: ExchangeState, account: AccountState, unsettled: int) -> int:
+    """`AccountReported.withdrawable`."""
+    if state.bookings.blocks.get(account.name) == BLOCK_NOTE:
+        return 0
+    free = settled_part(state, account, withdrawable(state, account), unsettled)
+    if state.partitions.peers and not free:  # so that the sum over all sub-accounts is right
+        return min(surplus(state, account), 0)
+    return free

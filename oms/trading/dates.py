@@ -14,6 +14,7 @@ from replicated_exchange.oms.settlement_dates import (
     plus_days,
 )
 from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.partitions import Purpose
 
 _DAY_NS: Final = 86_400 * 10**9
 
@@ -106,13 +107,27 @@ def refusal_of_run(state: ExchangeState, date: int) -> str:
     return ""
 
 
+def wait_of_runs(state: ExchangeState) -> str:
+    """Why no run may start, or "". A purchase must not fail while its cash is in another
+    partition."""
+    for name, want in state.partitions.wants[Purpose.SETTLEMENT].items():
+        silent = " and ".join(map(str, want.silent))
+        return f"the settlement waits for partition {silent}, which may have cash of {name}"
+    return ""
+
+
 def due_run(state: ExchangeState, now_ns: int) -> int:
     """The date that the leader must settle now, or 0. With a schedule, a date is settled after
     its close, and one without trading at the time of day of the last close. Any other date is
     settled at its end."""
     clearing, day = state.clearing, state.trading_day
     progress = clearing.progress
-    if not (clearing.switches.automatic and progress.ended_date) or state.lost_history.waits:
+    if state.lost_history.waits or wait_of_runs(state):
+        return 0
+    for date in state.partitions.postponed:
+        if not refusal_of_run(state, date):
+            return date
+    if not (clearing.switches.automatic and progress.ended_date):
         return 0
     if state.dates.date:
         return _due_by_the_calendar(state, now_ns)

@@ -148,13 +148,13 @@ def is_covered_beside_others(state: ExchangeState, order: LinkedOrder) -> bool:
     if position is None or position.only_closes(is_buy, quantity):
         return True
     side, value = BUY if is_buy else int(Side.SELL_SHORT), quantity * order.held_price
-    if refusal_of_more(state, position, side, quantity, value) is not None:
+    if refusal_of_more(state, position, side, quantity, value, is_open=True) is not None:
         return False
     if not position.account.tracks_margin:
         return True
     listing = state.listings[order.symbol]
     loss = loss_of_order(position, order, quantity, order.held_price, listing)
-    return refusal_of_margin(position, side, quantity, value, loss, state.rules) is None
+    return refusal_of_margin(state, position, side, quantity, value, loss, is_open=True) is None
 
 
 def rivals_of(state: ExchangeState, order: LinkedOrder) -> tuple[list[Order], int]:

@@ -75,7 +75,7 @@ def _cover_some(state: ExchangeState, subject: str, cursor: Cursor, room: int) -
         account = roster[place]
         if account.open_buy and account.account_type == _CASH and not account.is_called:
             units += 1
-            if _lacks_cash(account, 0, 0):
+            if _lacks_cash(state, account, 0, 0):
                 most = (room - units) // _ORDER_UNITS + 1
                 canceled, visited, within = _cancel_some(state, account, within, most)
                 events += canceled
@@ -103,7 +103,7 @@ def _cancel_some(
             if state.listings[order.symbol].is_busy:
                 break
             shares, value = shares + order.held_qty, value + order.held_qty * order.held_price
-            if _lacks_cash(account, account.open_buy - shares, account.held_buys - value):
+            if _lacks_cash(state, account, account.open_buy - shares, account.held_buys - value):
                 beyond.append(order)
         after = order.order_id
     is_last = len(orders) < most and (not orders or after == orders[-1].order_id)
@@ -111,16 +111,17 @@ def _cancel_some(
     canceled: list[Order] = []
     shares = value = 0
     for order in reversed(beyond):  # fewer may suffice if others have left meanwhile
-        if _lacks_cash(account, shares, value):
+        if _lacks_cash(state, account, shares, value):
             shares, value = shares + order.held_qty, value + order.held_qty * order.held_price
             canceled.append(order)
     events = cancel_open_orders(state, canceled, int(CancelReason.FEES_RAISED), spares_exits=True)
     return events, len(orders), following
 
 
-def _lacks_cash(account: AccountState, shares: int, value: int) -> bool:
+def _lacks_cash(state: ExchangeState, account: AccountState, shares: int, value: int) -> bool:
     """Whether the cash does not cover the open purchases without so many shares of this value."""
-    return account.held_buys - value + account.held_fees(-shares, -value) > account.cash
+    lack = account.held_buys - value + account.held_fees(-shares, -value) - account.cash
+    return lack > 0 and lack > state.rest_of(account.name).unheld_cash
 
 
 def changes_of(

@@ -61,7 +61,7 @@ def cover_of(position: Position, price: int) -> int:
     return max(cover, 0) if position.quantity > 0 else cover
 
 
-def gain_of_the_day(account: AccountState) -> int:
+def result_of_the_day(account: AccountState) -> int:
     """What the trades since the close have gained, after their fees. Shares that they have added to
     a position count as that position does. O(positions)."""
     gain = min(account.fees_before - account.fees_paid, 0)
@@ -72,7 +72,24 @@ def gain_of_the_day(account: AccountState) -> int:
             value = each.security.credit_values_for(account)[shares > 0]
             money += added * each.payout_price + (shares - added) * value
         gain += money
-    return max(gain, 0)
+    return gain
+
+
+def _present_cover(account: AccountState) -> int:
+    cover = sum(cover_of(each, each.payout_price) for each in account.positions.values())
+    return account.cash + cover - max(result_of_the_day(account), 0)
+
+
+def lasting_cover(state: ExchangeState, account: AccountState) -> int:
+    """The cover that a sub-account gives to the others. It includes no gain that must stay, and
+    no trade since the close raises it. O(positions)."""
+    cover = account.cash
+    for each in account.positions.values():
+        shares, price = each.base_qty, each.security.credit_values_for(account)[each.base_qty < 0]
+        value = shares * price - each.rates.maintenance(shares, price)
+        cover += (max(value, 0) if shares > 0 else value) - each.day_trades()[1]
+    cover = min(cover, _present_cover(account)) + state.settlement_credit(account.name)
+    return cover - held_gains(state, account.name)
 
 
 def note_action(state: ExchangeState, action: AppliedAction) -> None:
@@ -113,8 +130,8 @@ def note_bust(state: ExchangeState, sides: Sequence[ExecutedSide]) -> None:
             account.positions[symbol].shift_base(shares, shares * side.last_price)
 
     def is_covered(account: AccountState) -> bool:
-        cover = sum(cover_of(each, each.payout_price) for each in account.positions.values())
-        return account.cash + cover >= gain_of_the_day(account) + held_gains(state, account.name)
+        cover = _present_cover(account) + min(state.rest_of(account.name).cover, 0)
+        return cover >= held_gains(state, account.name)
 
     count(-1)
     if not all(map(is_covered, accounts)):
@@ -206,7 +223,7 @@ def close_account(state: ExchangeState, account: AccountState) -> int:
     is_unpaid = was_uncovered or (lack is not None and lack + total > 0)
     if is_unpaid and account.account_type != AccountType.MARGIN:
         rise += step
-    spare = (cover if lack is None else -lack) - total
+    spare = (cover if lack is None else -lack) - total + max(state.rest_of(name).cover, 0)
     for at, (trades, old) in stakes.items():
         free = max(_payable(trades) - kept[at], 0)
         stayed = sorted((0, spare, free))[1]
@@ -275,14 +292,36 @@ def _lack(state: ExchangeState, account: AccountState, cover: int) -> int | None
     is_member = is_member and len(state.accounts_of[account.firm.name]) == 1
     if is_member and not state.clearing.switches.settled_cash:
         return None
-    member = state.clearing.members.get(account.name)
-    credit = member.credit if member else 0
-    before = state.gain_holds.uncovered.get(account.name)
-    if before and account.account_type != AccountType.MARGIN:
-        is_short = any(each.quantity < 0 for each in account.positions.values())
-        if is_short or account.cash + credit < 0:  # nobody has lent it this, so no price covers it
-            return max(-cover - credit, before)
-    return -cover - credit
+    name, floors = account.name, state.partitions.floors
+    # The cover of other sub-accounts counts only when they have confirmed it (`cover_by_others`).
+    lack = -cover - state.settlement_credit(name) - min(state.rest_of(name).cover, 0)
+    floors.pop(name, None)
+    if (before := state.gain_holds.uncovered.get(name)) and _owes_without_a_loan(state, account):
+        if state.is_divided:
+            floors[name] = before
+        return max(lack, before)
+    return lack
+
+
+def _owes_without_a_loan(state: ExchangeState, account: AccountState) -> bool:
+    """Nobody has lent it this, so no price covers it."""
+    if account.account_type == AccountType.MARGIN:
+        return False
+    rest = state.rest_of(account.name)
+    is_short = rest.owed_shares < 0 or any(each.quantity < 0 for each in account.positions.values())
+    credit = state.settlement_credit(account.name) + rest.settlement_credit
+    return is_short or account.cash + rest.cash + credit < 0
+
+
+def cover_by_others(state: ExchangeState, account: AccountState) -> None:
+    """Lower what a sub-account leaves uncovered to what the whole account does."""
+    holds, name = state.gain_holds, account.name
+    sweep = state.ledger.sweep if state.ledger else None
+    if name in holds.uncovered and not (sweep and sweep.closes):
+        cover = lasting_cover(state, account) + held_gains(state, name) + state.rest_of(name).cover
+        if (floor := state.partitions.floors.get(name)) and _owes_without_a_loan(state, account):
+            cover = min(cover, -floor)
+        holds.note_deposit(name, max(holds.uncovered[name] + cover, 0))
 
 
 def end_close(state: ExchangeState) -> None:
@@ -308,7 +347,8 @@ def debtors_behind_holds(state: ExchangeState) -> list[str]:
     debtors = [
         each.name
         for each in uncovered
-        if each.equity < 0 or each.account_type != AccountType.MARGIN
+        if each.equity + state.rest_of(each.name).equity < 0
+        or each.account_type != AccountType.MARGIN
     ]
     waiting = {
         at

@@ -41,12 +41,12 @@ def checked_price(order: Order) -> int:
     return order.held_price or limit_of(order)
 
 
-def hold_again(state: ExchangeState, order: Order, price: int) -> int:
+def hold_again(state: ExchangeState, order: Order, price: int, in_auction: bool = False) -> int:
     """Raise an order's hold to this price and return 0. If the account cannot cover that, change
     nothing and return the CancelReason."""
     if price <= checked_price(order):
         return 0
-    reason = _objection(state, order, price)
+    reason = _objection(state, order, price, in_auction)
     if not reason:
         order.hold(order.leaves_qty, price)
     return reason
@@ -55,14 +55,14 @@ def hold_again(state: ExchangeState, order: Order, price: int) -> int:
 def hold_for_auction(state: ExchangeState, order: Order, price: int) -> int:
     """Like `hold_again`, for a caller that lowers the hold again. An account without checks or
     limits in money is spared both steps."""
-    if order.side != BUY and not _loss_is_covered(state, order, price):
+    if order.side != BUY and not _loss_is_covered(state, order, price, in_auction=True):
         return _BUYING_POWER
     if price <= checked_price(order):
         return 0
     if order.position is None or _is_unlimited(order.position.account):
         is_refused = _is_too_large(state, order, price) and not needs_no_cover(state, order)
         return _RISK_LIMIT if is_refused else 0
-    return hold_again(state, order, price)
+    return hold_again(state, order, price, in_auction=True)
 
 
 def excess_of_amount(state: ExchangeState, order: Order, price: int) -> tuple[int, int]:
@@ -85,11 +85,11 @@ def _lacks_funds(state: ExchangeState, order: Order, price: int, shares: int) ->
     if position is None:
         return False
     change = BUY, shares - held_qty, shares * price - held_qty * held_price
-    refusal = refusal_of_more(state, position, *change)
+    refusal = refusal_of_more(state, position, *change, is_open=True)
     if refusal is None and position.account.tracks_margin:
         loss = shares * position.loss_per_share(price)
         loss -= held_qty * position.loss_per_share(held_price)
-        refusal = refusal_of_margin(position, *change, loss, state.rules)
+        refusal = refusal_of_margin(state, position, *change, loss, is_open=True)
     return refusal is not None and refusal[0] == RejectReason.BUYING_POWER
 
 
@@ -149,7 +149,9 @@ def _hold_what_is_covered(state: ExchangeState, order: Order, too_high: int) -> 
     return covered
 
 
-def _loss_is_covered(state: ExchangeState, order: Order, price: int) -> bool:
+def _loss_is_covered(
+    state: ExchangeState, order: Order, price: int, in_auction: bool = False
+) -> bool:
     """Whether a sale without a limit may trade this far below the mark, at which its margin counts
     it. A stop order trades alone. Others can trade together, so all open sales of the position that
     have no limit count at this price."""
@@ -161,10 +163,11 @@ def _loss_is_covered(state: ExchangeState, order: Order, price: int) -> bool:
     is_alone = order.order_type == OrderType.STOP and order.level is None
     shares = order.leaves_qty if is_alone else position.worst_prices[0]
     loss = shares * (position.loss_per_share(-price) - position.loss_per_share(0))
-    return refusal_of_margin(position, order.side, 0, 0, loss, state.rules) is None
+    is_open = in_auction or order.order_type != MARKET
+    return refusal_of_margin(state, position, order.side, 0, 0, loss, is_open) is None
 
 
-def _objection(state: ExchangeState, order: Order, price: int) -> int:
+def _objection(state: ExchangeState, order: Order, price: int, in_auction: bool = False) -> int:
     """The CancelReason if the rest of an order may not trade at this price, otherwise 0."""
     if is_liquidation(order) or needs_no_cover(state, order):
         return 0
@@ -173,14 +176,15 @@ def _objection(state: ExchangeState, order: Order, price: int) -> int:
         return _RISK_LIMIT
     if position is None:
         return 0
+    is_open = in_auction or order.order_type != MARKET  # otherwise it has just fetched its cash
     more_value = quantity * (price - order.held_price)
-    refusal = refusal_of_more(state, position, order.side, 0, more_value)
+    refusal = refusal_of_more(state, position, order.side, 0, more_value, is_open)
     if refusal is None and position.account.tracks_margin:
         loss = 0
         if order.side == BUY:
             per_share = position.loss_per_share(price) - position.loss_per_share(order.held_price)
             loss = quantity * per_share
-        refusal = refusal_of_margin(position, order.side, 0, more_value, loss, state.rules)
+        refusal = refusal_of_margin(state, position, order.side, 0, more_value, loss, is_open)
     if refusal is None:
         return 0
     return _BUYING_POWER if refusal[0] == RejectReason.BUYING_POWER else _RISK_LIMIT

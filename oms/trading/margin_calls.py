@@ -3,6 +3,8 @@ See docs/reference/margin.md.
 
 The call is the only source of its status REDUCING. It is no row of the operators' statuses, so its
 end lifts none of them, and no operator's reinstatement lifts it.
+
+With partitions, home judges the whole account, and the others keep a copy of its call.
 """
 
 from __future__ import annotations
@@ -15,26 +17,25 @@ from replicated_exchange.matching.types import BUY
 from replicated_exchange.oms.accounts.ledger import AccountState, Ledger
 from replicated_exchange.oms.accounts.limits import AccountType, clamped
 from replicated_exchange.oms.accounts.margin_calls import ENDS_AT_PERCENT, Call, CallReason
+from replicated_exchange.oms.commands import HOME
 from replicated_exchange.oms.events import CancelReason, Event, EventKind
 from replicated_exchange.oms.price import BASIS_POINTS
 from replicated_exchange.oms.state.exchange_state import ExchangeState
 from replicated_exchange.oms.state.order_state import Order
 from replicated_exchange.oms.state.partitions import Purpose, Topic
 from replicated_exchange.oms.state.price_protection_rules import SECOND_NS
-from replicated_exchange.oms.state.signups import BLOCK_NOTE
+from replicated_exchange.oms.state.users import web_session
 from replicated_exchange.oms.state.work import Cursor, JobKind
+from replicated_exchange.oms.trading import credit_old_rules as old_rules
+from replicated_exchange.oms.trading.account_figures import debt_of, figures_of, whole_figures
 from replicated_exchange.oms.trading.cancels import cancel_open_orders
-from replicated_exchange.oms.trading.credit import (
-    buying_power,
-    settled_part,
-    surplus,
-    withdrawable,
-    withheld,
-)
-from replicated_exchange.oms.trading.credit_old_rules import worth_at_the_close
 from replicated_exchange.oms.trading.exit_sizes import is_tied, tie_stop, without_exits
-from replicated_exchange.oms.trading.margin_liquidation import obstacle
-from replicated_exchange.oms.trading.partition_cash_shortfall import ask_for_margin, lack_of_margin
+from replicated_exchange.oms.trading.margin_liquidation import close_out_date, obstacle
+from replicated_exchange.oms.trading.partition_cash_shortfall import (
+    ask_for_margin,
+    lack_of_margin,
+    restate,
+)
 from replicated_exchange.oms.trading.settlement_late_cash import (
     late_for_open_purchases,
     unpaid_debt,
@@ -47,45 +48,109 @@ _MARGIN: Final = int(AccountType.MARGIN)
 _ORDER_UNITS: Final = 2 * CANCEL_UNITS
 
 
-def review(
+def review(state: ExchangeState, ledger: Ledger, account: AccountState) -> list[Event]:
+    """Judge an account that `AccountState.review` has marked."""
+    account.needs_review = False
+    if state.partitions.peers and state.is_divided:
+        restate(state, account)
+    return judge(state, ledger, account) if state.rules.calls_accounts else []
+
+
+def judge(
     state: ExchangeState, ledger: Ledger, account: AccountState, *, has_asked: bool = False
 ) -> list[Event]:
-    """Start or end the call of an account that `AccountState.review` has marked. In a partition, a
-    margin call starts only when the sub-account `has_asked` the others for cash."""
-    account.needs_review = False
-    if not state.rules.calls_accounts:
-        return []
-    calls, name = ledger.calls, account.name
-    reason = _broken_rule(state, account) or (int(CallReason.DEBT) if debt_of(state, name) else 0)
-    if reason == CallReason.MARGIN and name in calls.unconfirmed:
+    """Start or end the call of an account. A call that cash could avert starts only when this
+    partition `has_asked` all others."""
+    calls, name, partitions = ledger.calls, account.name, state.partitions
+    if partitions.number and state.is_divided:
+        return _follow_home(state, ledger, account)
+    reason = reason_of_call(state, account)
+    is_confirmed = name not in calls.unconfirmed or (has_asked and state.is_divided)
+    if reason == CallReason.MARGIN and not is_confirmed:
         return []
     calls.unconfirmed.discard(name)
-    partitions = state.partitions
-    if partitions.peers and reason == CallReason.MARGIN and not (account.is_called or has_asked):
-        if name not in partitions.wants[Purpose.CALL]:
-            amount = max(_amount_due(state, account), lack_of_margin(state, account))
-            partitions.want(Purpose.CALL, name, amount, state.last_time_ns)
+    is_new = reason and not (account.is_called or has_asked)
+    if partitions.peers and is_new and _asks_first(state, account, reason):
         account.is_in_doubt = False
         return []
-    account.is_in_doubt = reason > 0
-    events: list[Event] = []
     if not reason:
-        if account.is_called:
-            del calls.open[name]
-            _set_called(state, account, False)
-            events += _to_all(state, EventKind.CALL_ENDED, name)
-        return events
-    if not account.is_called or calls.open[name].reason != reason:
-        now_ns = state.last_time_ns
+        return _put_call(state, ledger, account, None, _owners(state, name))
+    now_ns = state.last_time_ns
+    call = Call(reason, now_ns, now_ns + ledger.margin_rules.call_deadline_s * SECOND_NS)
+    copies = [Call(*each.call) for each in partitions.reports(name) if each.call]
+    call = calls.open.get(name, copies[0] if copies else call)
+    # A partition that starts to liquidate early has moved the deadline.
+    deadline_ns = min(x.deadline_ns for x in (call, *copies) if x.since_ns == call.since_ns)
+    call = call._replace(reason=reason, deadline_ns=deadline_ns)
+    asks = bool(partitions.peers) and not (has_asked or state.is_divided)
+    return _put_call(state, ledger, account, call, _owners(state, name), asks=asks)
+
+
+def _asks_first(state: ExchangeState, account: AccountState, reason: int) -> bool:
+    """No other partition can have the shares that an account lacks."""
+    partitions, amount = state.partitions, 0
+    if reason == CallReason.SHARES or not (state.is_divided or reason == CallReason.MARGIN):
+        return False
+    if not state.is_divided:
+        amount = max(_amount_due(state, account), lack_of_margin(state, account))
+    if account.name not in partitions.wants[Purpose.CALL]:
+        partitions.want(Purpose.CALL, account.name, amount, state.last_time_ns)
+    return True
+
+
+def _follow_home(state: ExchangeState, ledger: Ledger, account: AccountState) -> list[Event]:
+    """Only the sessions that may be tied to this partition are told of the copy."""
+    name, now_ns = account.name, state.last_time_ns
+    own, home = ledger.calls.open.get(name), state.partitions.peers[HOME].reports.get(name)
+    call = own
+    if home and home.call:
+        call = Call(*home.call)
+        if own and own.since_ns == call.since_ns:
+            call = call._replace(deadline_ns=min(own.deadline_ns, call.deadline_ns))
+    elif owes_shares(state, account):  # its sales must end at once
         deadline_ns = now_ns + ledger.margin_rules.call_deadline_s * SECOND_NS
-        call = calls.open.get(name, Call(reason, now_ns, deadline_ns))
-        calls.open[name] = call._replace(reason=reason)
-        calls.issued += not account.is_called
+        call = own or Call(int(CallReason.SHARES), now_ns, deadline_ns)
+    elif home and home.call is not None:
+        call = None
+    owners = [each for each in state.sessions_of.get(name, ()) if each != web_session(name)]
+    events = _put_call(state, ledger, account, call, owners)
+    account.is_in_doubt |= name in ledger.calls.unconfirmed
+    return events
+
+
+def _put_call(
+    state: ExchangeState,
+    ledger: Ledger,
+    account: AccountState,
+    call: Call | None,
+    owners: list[str],
+    *,
+    asks: bool = False,
+) -> list[Event]:
+    """Give an account this call or none, and report a change to the `owners`."""
+    calls, name, before = ledger.calls, account.name, ledger.calls.open.get(account.name)
+    account.is_in_doubt = call is not None
+    if call is None:
+        if before is None:
+            return []
+        del calls.open[name]
+        _set_called(state, account, False)
+        return [(int(EventKind.CALL_ENDED), owner, name) for owner in owners]
+    calls.open[name] = call
+    events: list[Event] = []
+    if before is None or before.reason != call.reason:
+        calls.issued += before is None and "" in owners
         _set_called(state, account, True)
-        events += _to_all(state, EventKind.ACCOUNT_CALLED, name, *call_facts(state, account))
-        if partitions.peers and not has_asked:
+        facts = call_facts(state, account)
+        events += [(int(EventKind.ACCOUNT_CALLED), owner, name, *facts) for owner in owners]
+        if asks:
             ask_for_margin(state, account, amount_of_call(state, account))
     return events + _cancel_adding_orders(state, account)
+
+
+def has_only_copies(state: ExchangeState) -> bool:
+    """Whether lists and counts leave out the calls of this partition, because home has them."""
+    return state.is_divided and not state.partitions.is_home
 
 
 def _cancel_adding_orders(state: ExchangeState, account: AccountState) -> list[Event]:
@@ -108,12 +173,6 @@ def amount_of_call(state: ExchangeState, account: AccountState) -> int:
     return max(_amount_due(state, account), debt_of(state, account.name))
 
 
-def debt_of(state: ExchangeState, name: str) -> int:
-    """The debt from settlement that restricts an account, or 0."""
-    debt = state.arrears.debts.get(name)
-    return debt.amount if debt and state.clearing.switches.restrict_fails else 0
-
-
 def call_facts(state: ExchangeState, account: AccountState) -> tuple[Any, ...]:
     """The fields of AccountCalled after the account, as of now; () without a call."""
     ledger = state.ledger
@@ -121,50 +180,93 @@ def call_facts(state: ExchangeState, account: AccountState) -> tuple[Any, ...]:
     call = ledger.calls.open.get(account.name)
     if call is None:
         return ()
-    maintenance = account.maintenance if account.account_type == _MARGIN else 0
+    rest = state.rest_of(account.name)
+    maintenance = account.maintenance + rest.maintenance if account.account_type == _MARGIN else 0
     due = 0 if call.reason == CallReason.DEBT else _amount_due(state, account)
-    sums = map(clamped, (account.equity, maintenance, max(due, debt_of(state, account.name))))
+    due = max(due, _debt(state, account))
+    sums = map(clamped, (account.equity + rest.equity, maintenance, due))
     deadline_ns = call.deadline_ns if ledger.margin_rules.liquidates else 0
-    held = account.positions.values()
-    if state.rules.liquidation_ends_calls and not any(each.quantity for each in held):
+    has_positions = rest.positions or any(each.quantity for each in account.positions.values())
+    if state.rules.liquidation_ends_calls and not has_positions:
         deadline_ns = 0
     facts = call.reason, *sums, call.since_ns, deadline_ns
-    debt = state.arrears.debts.get(account.name) if call.reason == CallReason.DEBT else None
-    of_debt = (debt.close_out_date, not unpaid_debt(state, account)) if debt else ()
+    date = close_out_date(state, account.name) if call.reason == CallReason.DEBT else None
+    of_debt = () if date is None else (date, not unpaid_debt(state, account))
     if state.rules.liquidation_ends_calls and deadline_ns:
         waits_for = obstacle(state, ledger, account, state.last_time_ns)
         return *facts, *(of_debt or (0, False)), state.dates.zone, waits_for
     return *facts, *of_debt
 
 
+def reason_of_call(state: ExchangeState, account: AccountState) -> int:
+    """The CallReason of an account, or 0."""
+    return _broken_rule(state, account) or (int(CallReason.DEBT) if _debt(state, account) else 0)
+
+
+def _debt(state: ExchangeState, account: AccountState) -> int:
+    """The ledger of a partition sees only its sub-account. So cash in another one averts its debt,
+    and proceeds from there end the debt only when they have settled."""
+    debt = debt_of(state, account.name) + state.rest_of(account.name).debt
+    call = state.ledger.calls.open.get(account.name) if state.ledger else None
+    is_debtor = call is not None and call.reason == CallReason.DEBT
+    if not (state.is_divided and (debt or is_debtor) and state.clearing.switches.restrict_fails):
+        return debt
+    whole = whole_figures(state, account)
+    if not is_debtor:
+        is_averted = whole.means >= whole.unsettled and state.partitions.is_spread(account.name)
+        return 0 if is_averted else debt
+    given = (each.figures for each in state.partitions.reports(account.name))
+    advanced = sum(
+        max(min(each.unsettled - each.late_cash, each.unsettled - each.cash), 0)
+        for each in (figures_of(state, account), *given)
+        if each.moved and not each.debt
+    )
+    return max(debt, min(debt + advanced, whole.unsettled - whole.cash - whole.settlement_credit))
+
+
+def owes_shares(state: ExchangeState, account: AccountState) -> bool:
+    """Sales of the shares from before a corporate action do not count: the exchange is about to
+    cancel them."""
+    uncovered = (each for each in account.positions.values() if each.open_sell > each.quantity)
+    return account.account_type == _CASH and any(
+        each.quantity < 0 or each.security.symbol != state.tasks.adjusted for each in uncovered
+    )
+
+
 def _broken_rule(state: ExchangeState, account: AccountState) -> int:
-    """The CallReason of an account, or 0. Orders that the exchange is about to cancel cause no
-    call: sales of the shares from before a corporate action, and purchases after a rise of fees."""
     if account.account_type == _MARGIN:
+        rest = state.rest_of(account.name)
         lacks = (
             _amount_due(state, account) > 0
             if account.is_called
-            else account.equity < account.maintenance
+            else account.equity + rest.equity < account.maintenance + rest.maintenance
         )
         return int(CallReason.MARGIN) if lacks else 0
     if account.account_type != _CASH:
         return 0
-    uncovered = (each for each in account.positions.values() if each.open_sell > each.quantity)
-    if any(each.quantity < 0 or each.security.symbol != state.tasks.adjusted for each in uncovered):
+    others = state.partitions.reports(account.name) if state.is_divided else []
+    if owes_shares(state, account) or any(each.owes_shares for each in others):
         return int(CallReason.SHARES)
+    if state.is_divided:
+        whole = whole_figures(state, account)
+        fees = whole.held_fees
+        left = whole.cash_in_time(whole.open_date) if whole.held_buys else whole.unheld_cash
+    else:
+        fees = account.held_fees()
+        left = account.cash - late_for_open_purchases(state, account) - account.held_buys - fees
+    # After a rise of fees, the exchange is about to cancel the purchases that lack them.
     is_spared = state.work.has(JobKind.COVER_FEES) and not account.is_called
-    fees = 0 if is_spared else account.held_fees()
-    cash = account.cash - late_for_open_purchases(state, account)
-    return int(CallReason.CASH) if account.held_buys + fees > cash else 0
+    return int(CallReason.CASH) if left + fees * is_spared < 0 else 0
 
 
 def _amount_due(state: ExchangeState, account: AccountState) -> int:
     """The deposit that ends a call."""
+    rest = state.rest_of(account.name)
     if account.account_type != _MARGIN:
-        return max(-account.cash, 0)
-    enough = -(-account.maintenance * ENDS_AT_PERCENT // 100)
-    debt = 0 if state.rules.liquidation_ends_calls else -worth_at_the_close(account)
-    return max(enough - account.equity, debt, 0)
+        return max(-account.cash - rest.cash, 0)
+    enough = -(-(account.maintenance + rest.maintenance) * ENDS_AT_PERCENT // 100)
+    debt = 0 if state.rules.liquidation_ends_calls else -old_rules.worth_at_the_close(account)
+    return max(enough - account.equity - rest.equity, debt, 0)
 
 
 def _set_called(state: ExchangeState, account: AccountState, is_called: bool) -> None:
@@ -181,10 +283,9 @@ def _restrict(state: ExchangeState, account: str, is_called_here: bool) -> None:
         state.note_status(state.sessions[name])
 
 
-def _to_all(state: ExchangeState, kind: EventKind, account: str, *facts: int) -> list[Event]:
-    """An event for the subscribers of all events, and for each session of an account."""
-    owners = "", *state.sessions_of.get(account, ())
-    return [(int(kind), owner, account, *facts) for owner in owners]
+def _owners(state: ExchangeState, account: str) -> list[str]:
+    """The subscribers of all events, and each session of an account."""
+    return ["", *state.sessions_of.get(account, ())]
 
 
 def count_prices(state: ExchangeState, account: AccountState) -> None:
@@ -252,26 +353,23 @@ def credit_facts(state: ExchangeState, account: AccountState) -> tuple[Any, ...]
     ledger = state.ledger
     assert ledger is not None, "nobody counts"
     is_margin = account.account_type == AccountType.MARGIN
-    unsettled, rates = unsettled_cash(state, account), ledger.usual_rates(account)
+    own = figures_of(state, account) if account.lends_at_marks else None
+    unsettled = own.unsettled if own else unsettled_cash(state, account)
+    rates = ledger.usual_rates(account)
     optional: list[Any] = [clamped(unsettled)] if state.clearing.switches.settled_cash else []
     if is_margin and account.own_margin is not None:
         optional = [*(optional or [-1]), tuple(rates.of_account)]
     if state.partitions.peers:
         optional += [*(-1, ())[len(optional) :], clamped(state.partitions.moved(account.name))]
-    if waiting := withheld(state, account):
-        optional += [*(-1, (), 0)[len(optional) :], tuple(map(clamped, waiting))]
-    # Any other block may belong to an investigation, which the account must not learn of.
-    is_play_money = state.bookings.blocks.get(account.name) == BLOCK_NOTE
-    free = settled_part(state, account, withdrawable(state, account), unsettled)
-    if state.partitions.peers and not free:  # so that the sum over all sub-accounts is right
-        free = min(surplus(state, account), 0)
+    if own and (own.withheld or state.is_divided):
+        optional += [*(-1, (), 0)[len(optional) :], tuple(map(clamped, own.withheld))]
+    if own and state.is_divided:
+        optional.append(own.numbers())
     return (
         clamped(account.maintenance if is_margin else 0),
-        clamped(buying_power(state, account)),
+        clamped(own.buying_power if own else old_rules.buying_power(state, account)),
         rates.initial_long_bps if is_margin else BASIS_POINTS,
-        0
-        if is_play_money or (account.lends_at_marks and debt_of(state, account.name))
-        else clamped(free),
+        clamped(own.withdrawable if own else old_rules.shown_as_free(state, account, unsettled)),
         call_facts(state, account),
         *optional,
     )

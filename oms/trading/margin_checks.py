@@ -8,10 +8,12 @@ from __future__ import annotations
 from typing import Final
 
 from replicated_exchange.matching.types import BUY
+from replicated_exchange.oms.accounts.figures import NOTHING, Figures, added
 from replicated_exchange.oms.accounts.ledger import AccountState, Position
 from replicated_exchange.oms.accounts.limits import AccountType
 from replicated_exchange.oms.events import RejectReason
 from replicated_exchange.oms.price import BASIS_POINTS, format_amount
+from replicated_exchange.oms.state.exchange_state import ExchangeState
 from replicated_exchange.oms.state.order_state import Order, limit_of, terms_of
 from replicated_exchange.oms.state.trading_state import COLLECTING, Listing
 from replicated_exchange.oms.trading.risk import Refusal
@@ -32,13 +34,13 @@ def borrows_shares(account: AccountState) -> bool:
     return any(each.open_sell > each.quantity for each in account.positions.values())
 
 
-def unborrowed_cash(account: AccountState) -> int:
-    """The cash with which a margin account can buy without a loan: all that neither its open
-    purchases nor its short sales need. A fall since the close frees none. O(positions)."""
-    cash = account.cash - account.held_buys - account.held_fees()
-    for each in account.positions.values() if cash > 0 else ():
+def cash_for_shorts(account: AccountState) -> int:
+    """The cash of a margin account that its short sales need. With the rest it can buy without a
+    loan. A fall since the close frees none. O(positions)."""
+    cash = 0
+    for each in account.positions.values():
         if each.open_sell > each.quantity:
-            cash -= each.outcome(False)[1] - min(each.quantity, 0) * max(each.mark, each.close)
+            cash += each.outcome(False)[1] - min(each.quantity, 0) * max(each.mark, each.close)
     return cash
 
 
@@ -65,37 +67,75 @@ def loss_of_order(
 
 
 def refusal_of_margin(
-    position: Position, side: int, shares: int, value: int, loss: int, rules: Rules
+    state: ExchangeState,
+    position: Position,
+    side: int,
+    shares: int,
+    value: int,
+    loss: int,
+    is_open: bool = False,
+    beside: tuple[Figures, int | None] | None = None,
 ) -> Refusal | None:
     """Check a signed change in the shares, the value and the loss of open orders. It passes if the
-    orders of its side only close the position."""
+    orders of its side only close the position.
+
+    `is_open` marks an order that was accepted earlier, and cannot wait for other partitions.
+    `beside` has other sub-accounts that count too, and how much of their cash they may still spend
+    themselves. That is None if they are not the whole rest of the account."""
+    rules = state.rules
     if not rules.margin_at_worst_price:
         return _refusal_at_the_mark(position, side, shares, rules) if shares > 0 else None
     account, is_buy = position.account, side == BUY
     if position.only_closes(is_buy, shares) or max(shares, value, loss) <= 0:
         return None
+    if beside is None and state.partitions.peers and rules.judges_whole_accounts:
+        return _refusal_in_a_partition(state, position, (side, shares, value, loss), is_open)
+    rest, spendable = beside or (NOTHING, 0)
     exposure, need = position.outcome(is_buy, shares, value, loss)
     other_exposure, other_need = position.outcome(not is_buy)
-    credit = credit_of(account, rules)
+    credit = own_credit = credit_of(account, rules)
+    if beside:
+        base = account.equity_before + account.margin_of_moves + rest.margin_of_moves
+        credit = min(account.equity + rest.equity, base + rest.equity_before)
     if account.account_type == _MARGIN:
         total = account.need - position.need + max(need, other_need)
         fees = account.held_fees(shares, value) if is_buy else account.held_fees()
         total += fees
         rises = total > account.need + account.held_fees()
-        if total > credit and (rises or (shares > 0 and need > 0)):
-            cost = value + fees - account.held_fees()
-            if not (is_buy and account.lends_at_marks and cost <= unborrowed_cash(account)):
-                return _margin_refused(account, total, credit)
+        kept = spendable if spendable and total > own_credit else 0
+        total += rest.need + rest.held_fees
+        left = account.cash - account.held_buys - value - fees
+        left += rest.cash - rest.held_buys - rest.held_fees - kept
+        if total > credit - kept and (rises or (shares > 0 and need > 0)):
+            may_pay = is_buy and account.lends_at_marks and spendable is not None and left >= 0
+            if not (may_pay and left >= cash_for_shorts(account) + rest.cash_for_shorts):
+                return _margin_refused(account, total, credit - kept)
         least = position.rates.min_equity
-        is_paid = is_buy and account.held_buys + value + fees <= account.cash
-        if least and credit < least and not is_paid and (shares > 0 or is_buy):
+        if least and credit < least and not (is_buy and left >= 0) and (shares > 0 or is_buy):
             facts = f"{account.name}: {format_amount(least)} of equity needed to borrow"
             return RejectReason.BUYING_POWER, facts, format_amount(credit)
     exposure = max(exposure, other_exposure)
     if exposure <= position.exposure:
         return None
     of_sector = account.sectors.get(position.sector, 0) - position.exposure
+    for sector, amount in rest.sectors:
+        of_sector += amount if sector == position.sector else 0
     return _refusal_of_exposure(position, exposure, of_sector + exposure, credit)
+
+
+def _refusal_in_a_partition(
+    state: ExchangeState, position: Position, change: tuple[int, int, int, int], is_open: bool
+) -> Refusal | None:
+    """A sub-account accepts by itself what it covers, also beside those that rely on it. Anything
+    more needs the whole account."""
+    partitions, name = state.partitions, position.account.name
+    refusal = refusal_of_margin(state, position, *change, beside=(NOTHING, None))
+    if refusal is None and not is_open and (dependents := partitions.dependents(name)):
+        refusal = refusal_of_margin(state, position, *change, beside=(added(dependents), None))
+    if refusal is None or not (is_open or partitions.has_all_answers(name)):
+        return refusal
+    rest = partitions.rest_of(name), 0 if is_open else partitions.spendable_elsewhere(name)
+    return refusal_of_margin(state, position, *change, beside=rest)
 
 
 def _margin_refused(account: AccountState, need: int, credit: int) -> Refusal:

@@ -3,13 +3,15 @@
 Once a second a round visits all calls, in pieces. The orders are IOC limit orders within a collar
 around the mark. They pass no limit of the account, since they only close, but obey the price band.
 While they find nothing the collar widens a little. Only a move of the mark takes them further.
+
+Of several partitions, the one with the position of the first rank acts, after all have answered it.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterator
 from itertools import count, islice
-from typing import Final, NamedTuple
+from typing import Final, NamedTuple, TypeAlias
 
 from replicated_exchange.matching.types import (
     BUY,
@@ -18,6 +20,7 @@ from replicated_exchange.matching.types import (
     TimeInForce,
     is_within,
 )
+from replicated_exchange.oms.accounts.figures import Figures
 from replicated_exchange.oms.accounts.ledger import AccountState, Ledger, Position
 from replicated_exchange.oms.accounts.limits import AccountType, Status
 from replicated_exchange.oms.accounts.margin_calls import ENDS_AT_PERCENT, CallReason
@@ -31,6 +34,7 @@ from replicated_exchange.oms.state.order_state import (
     Order,
     is_liquidation,
 )
+from replicated_exchange.oms.state.partitions import Purpose
 from replicated_exchange.oms.state.price_protection_rules import SECOND_NS
 from replicated_exchange.oms.state.routing import Child
 from replicated_exchange.oms.state.sessions import Session
@@ -59,6 +63,10 @@ _WIDEST_BPS: Final = 1_000
 """The collar widens no further, because a lone bidder gets the shares at that discount."""
 _ORDER_UNITS: Final = 50
 _EVENT_UNITS: Final = 10
+
+Rank: TypeAlias = tuple[int, int, int, str]
+_PENDING: Final = (-1, 0, 0, "")
+"""The rank of a partition whose last order has yet to trade."""
 
 
 class Closing(NamedTuple):
@@ -90,19 +98,40 @@ def times_of_rounds(state: ExchangeState, now_ns: int) -> Iterator[int]:
     if ledger is None or not ledger.margin_rules.liquidates:
         return
     for name in islice(ledger.calls.open, _CALLS_LOOKED_AT):
-        start_ns = max(_start_ns(ledger, account := ledger.accounts[name]), now_ns)
+        start_ns = max(_start_ns(state, ledger, account := ledger.accounts[name]), now_ns)
         times = range(start_ns, start_ns + _DOUBLINGS_MAX * _DOUBLING_NS, _DOUBLING_NS)
-        yield from islice((at for at in times if _next_closing(state, ledger, account, at)), 1)
+        yield from islice((at for at in times if turn_of(state, ledger, account, at)[0]), 1)
 
 
 def obstacle(state: ExchangeState, ledger: Ledger, account: AccountState, now_ns: int) -> str:
     """The words that complete "The liquidation waits for"; "" if it is not due, or can go on."""
+    others = ((each.rank, each.obstacle) for each in state.partitions.reports(account.name))
+    turns = [turn_of(state, ledger, account, now_ns), *others]
+    if not any(rank for rank, _ in turns):
+        return next((text for _, text in turns if text), "")
+    return next((f"the answer of partition {each}" for each in state.partitions.mute), "")
+
+
+def turn_of(
+    state: ExchangeState, ledger: Ledger, account: AccountState, now_ns: int
+) -> tuple[Rank | None, str]:
+    """The rank of the position that this partition can close, or else its first obstacle."""
     first = ""
     for each in _attempts(state, ledger, account, now_ns):
         if isinstance(each, Closing):
-            return ""
+            return _rank(state, ledger, each.position), ""
+        if not each:
+            return _PENDING, ""
         first = first or each
-    return first
+    return None, first
+
+
+def close_out_date(state: ExchangeState, name: str) -> int | None:
+    """The earliest of an account's debts; None without one. It is 0 if only the proceeds of
+    another partition have yet to settle."""
+    debt = state.arrears.debts.get(name)
+    dates = debt.close_out_date if debt else 0, state.rest_of(name).close_out_date
+    return min(filter(None, dates), default=0 if state.is_divided else None)
 
 
 def liquidate(state: ExchangeState) -> list[Event]:
@@ -116,22 +145,29 @@ def liquidate(state: ExchangeState) -> list[Event]:
 
 @step_of(JobKind.LIQUIDATE)
 def _liquidate_some(state: ExchangeState, subject: str, cursor: Cursor, room: int) -> Piece:
-    """The cursor is the number of calls that the round has still to visit."""
+    """The cursor is the number of calls that the round has still to visit. A `subject` is an
+    account about which all partitions have just answered."""
     ledger = state.ledger
     assert ledger is not None, "nobody counts"
     calls = ledger.calls.open
     left = min(cursor[0], len(calls)) if ledger.margin_rules.liquidates else 0
+    if subject and subject not in calls:
+        return [], None
     events: list[Event] = []
     units = 0
     while left and units < room:
         left -= 1
-        account = ledger.accounts[next(iter(calls))]
+        account = ledger.accounts[subject or next(iter(calls))]
         calls[account.name] = calls.pop(account.name)
         look_units = 5 + 5 * sum(1 for each in account.positions.values() if each.quantity)
         look_units *= 3 if state.rules.liquidation_ends_calls else 1  # for the wider collars
         for _ in range(ORDERS_PER_ROUND):
             units += look_units
             closing = _next_closing(state, ledger, account, state.last_time_ns)
+            if closing and state.is_divided and not subject:
+                if account.name not in state.partitions.wants[Purpose.LIQUIDATION]:
+                    state.partitions.want(Purpose.LIQUIDATION, account.name, 0, state.last_time_ns)
+                break
             made = [] if closing is None else _close(state, ledger, closing)
             if not made:
                 break
@@ -146,26 +182,44 @@ def _next_closing(
 ) -> Closing | None:
     """The next order for a called account."""
     attempts = _attempts(state, ledger, account, now_ns)
-    return next((each for each in attempts if isinstance(each, Closing)), None)
+    closing = next((each for each in attempts if isinstance(each, Closing)), None)
+    if closing and state.is_divided:
+        rank = _rank(state, ledger, closing.position)
+        if any(each.rank and each.rank < rank for each in state.partitions.reports(account.name)):
+            return None
+    return closing
 
 
-def _start_ns(ledger: Ledger, account: AccountState) -> int:
+def _rank(state: ExchangeState, ledger: Ledger, position: Position) -> Rank:
+    """The largest margin comes first. A cash account buys back the shares that it owes first, and a
+    debtor sells first what it has not paid for."""
+    account, symbol = position.account, position.security.symbol
+    is_debtor = ledger.calls.open[account.name].reason == CallReason.DEBT
+    debt = state.arrears.debts.get(account.name) if is_debtor else None
+    is_paid = int(not (debt and symbol in debt.purchases))
+    if account.account_type == _MARGIN:
+        return is_paid, 0, -position.maintenance, symbol
+    return is_paid, int(position.quantity > 0), -abs(_value(position)), symbol
+
+
+def _start_ns(state: ExchangeState, ledger: Ledger, account: AccountState) -> int:
     call = ledger.calls.open[account.name]
-    is_urgent = account.account_type == _MARGIN and 2 * account.equity < account.maintenance
+    rest = state.rest_of(account.name)
+    equity, maintenance = account.equity + rest.equity, account.maintenance + rest.maintenance
+    is_urgent = account.account_type == _MARGIN and 2 * equity < maintenance
     return call.since_ns if is_urgent else call.deadline_ns
 
 
 def _attempts(
     state: ExchangeState, ledger: Ledger, account: AccountState, now_ns: int
 ) -> Iterator[Closing | str]:
-    """For each position that is due, its order or its `obstacle`: the largest margin first. A cash
-    account buys back the shares that it owes first, and a debtor sells first what it has not paid
-    for."""
-    call, is_margin = ledger.calls.open[account.name], account.account_type == _MARGIN
-    if (waited_ns := now_ns - _start_ns(ledger, account)) < 0:
+    """For each position that is due, its order or its `obstacle`, by rank. "" stands for an earlier
+    order whose fills may be enough."""
+    call, rest = ledger.calls.open[account.name], state.rest_of(account.name)
+    if (waited_ns := now_ns - _start_ns(state, ledger, account)) < 0:
         return
-    debt = state.arrears.debts.get(account.name) if call.reason == CallReason.DEBT else None
-    if debt and not has_come(state, debt.close_out_date):
+    date = close_out_date(state, account.name) if call.reason == CallReason.DEBT else None
+    if date is not None and not (date and has_come(state, date)):
         return
     if state.lost_history.waits:
         yield "an operator, because the exchange has lost events"
@@ -173,24 +227,20 @@ def _attempts(
     held = [each for each in account.positions.values() if each.quantity]
     of_held = (state.fair_access.waiting.get(each.security.symbol) for each in held)
     if any(each and each.of_kinds[account.name, WaitKind.LIQUIDATION] for each in of_held):
-        return  # the fills of the order that waits may be enough
+        yield ""
+        return
     if state.routing.children:
         children = [child for each in held for child in _awaited_children(state, each)]
         of_liquidation = (each for each in children if is_liquidation(_parent_of(state, each)))
         if not all(state.routing.is_overdue(each, now_ns) for each in of_liquidation):
-            return  # their fills may be enough
+            yield ""
+            return
         blocked = {child.symbol for child in children}
         yield from (f"the answer of a venue in {symbol}" for symbol in sorted(blocked))
         held = [each for each in held if each.security.symbol not in blocked]
-    if is_margin:
-        held.sort(key=lambda each: (-each.maintenance, each.security.symbol))
-    else:
-        held.sort(key=lambda each: (each.quantity > 0, -abs(_value(each)), each.security.symbol))
-    if debt:
-        held.sort(key=lambda each: each.security.symbol not in debt.purchases)
-    unpaid = unpaid_debt(state, account) if debt else None
-    for position in held:
-        if quantity := _quantity(state, position, unpaid):
+    unpaid = unpaid_debt(state, account) if date else None
+    for position in sorted(held, key=lambda each: _rank(state, ledger, each)):
+        if quantity := _quantity(state, position, unpaid, rest):
             yield _attempt(state, ledger, position, quantity, waited_ns)
 
 
@@ -259,26 +309,29 @@ def _value(position: Position) -> int:
     return position.quantity * position.mark
 
 
-def _shares_needed(state: ExchangeState, position: Position, unpaid: int | None) -> int:
+def _shares_needed(
+    state: ExchangeState, position: Position, unpaid: int | None, rest: Figures
+) -> int:
     """The shares that end the call, or bring the money that is `unpaid`, at the mark."""
     account, shares, price = position.account, abs(position.quantity), position.mark
+    cash, equity = account.cash + rest.cash, account.equity + rest.equity
     if unpaid is not None:
         return -(-unpaid // max(price, 1)) if position.quantity > 0 else 0
     if account.account_type != _MARGIN:
-        return shares if position.quantity < 0 else max(-(account.cash // max(price, 1)), 0)
-    if account.equity < 0:
+        return shares if position.quantity < 0 else max(-(cash // max(price, 1)), 0)
+    if equity < 0:
         return shares
     percent = ENDS_AT_PERCENT if state.rules.liquidation_ends_calls else 100
-    deficit = account.maintenance * percent - account.equity * 100
+    deficit = (account.maintenance + rest.maintenance) * percent - equity * 100
     if deficit <= 0 or not position.maintenance:
         return 0
     return -(-deficit * shares // (position.maintenance * percent))
 
 
-def _quantity(state: ExchangeState, position: Position, unpaid: int | None) -> int:
+def _quantity(state: ExchangeState, position: Position, unpaid: int | None, rest: Figures) -> int:
     """Round `_shares_needed` up to lots, within the position and the instrument's largest order."""
     listing = state.listings[position.security.symbol]
-    shares, lot_size = _shares_needed(state, position, unpaid), listing.lot_size
+    shares, lot_size = _shares_needed(state, position, unpaid, rest), listing.lot_size
     most = min(abs(position.quantity), listing.max_quantity // lot_size * lot_size)
     return min(-(-shares // lot_size) * lot_size, most)
 

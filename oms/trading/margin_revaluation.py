@@ -23,8 +23,10 @@ from replicated_exchange.oms.state.work import Cursor, JobKind
 from replicated_exchange.oms.trading import gain_holds, stop_reach
 from replicated_exchange.oms.trading.daily_results import keep_result
 from replicated_exchange.oms.trading.partition_cash_shortfall import (
+    ask_for_lack,
     ask_for_margin,
-    ask_for_settlement,
+    relies_on_others,
+    restate,
 )
 from replicated_exchange.oms.trading.work import Piece, room_left, spend, start_job, step_of
 
@@ -197,14 +199,20 @@ def _sweep_some(state: ExchangeState, ledger: Ledger, room: int) -> bool:
 def _look_at(state: ExchangeState, ledger: Ledger, account: AccountState, marked_ns: int) -> int:
     """Act on the new equity of an account, and return the units that this costs. One wrong price
     must not cause a call, so it waits for the next revaluation, except at the close (time 0)."""
-    if state.partitions.peers and not marked_ns and ask_for_settlement(state, account):
-        return CALL_UNITS // 2
+    partitions = state.partitions
+    if partitions.peers and not marked_ns and state.is_divided:
+        ask_for_lack(state, account, insists=True)
+        spend(state, 2)
     if account.account_type != _MARGIN or not state.rules.calls_accounts:
         return 0
-    if state.partitions.peers and ask_for_margin(state, account):
-        spend(state, CALL_UNITS // 2)
     unconfirmed = ledger.calls.unconfirmed
     is_short_of_margin = account.equity < account.maintenance
+    if partitions.peers and not state.is_divided:
+        if ask_for_margin(state, account):
+            spend(state, CALL_UNITS // 2)
+    elif partitions.peers and _restates_marks(state, account):
+        rest = state.rest_of(account.name)
+        is_short_of_margin |= account.equity + rest.equity < account.maintenance + rest.maintenance
     if account.is_called:
         if is_short_of_margin:
             return 0
@@ -218,6 +226,15 @@ def _look_at(state: ExchangeState, ledger: Ledger, account: AccountState, marked
             return 0
     account.review()
     return CALL_UNITS
+
+
+def _restates_marks(state: ExchangeState, account: AccountState) -> bool:
+    """While one sub-account relies on the others, all state each change at once."""
+    is_urgent = relies_on_others(state, account) or bool(state.partitions.dependents(account.name))
+    if is_urgent:
+        restate(state, account)
+        spend(state, CALL_UNITS)
+    return is_urgent
 
 
 def _confirmation_is_due(ledger: Ledger, marked_ns: int) -> bool:

@@ -15,23 +15,32 @@ from replicated_exchange.oms.accounts.limits import HIGHEST_VALUE, AccountType, 
 from replicated_exchange.oms.events import BookingReason, Event
 from replicated_exchange.oms.state import work
 from replicated_exchange.oms.state.exchange_state import ExchangeState
-from replicated_exchange.oms.state.partitions import Link, Purpose, Standing, Topic, line_of
+from replicated_exchange.oms.state.partitions import (
+    DECISIONS,
+    Link,
+    Purpose,
+    Standing,
+    Topic,
+    line_of,
+)
 from replicated_exchange.oms.state.work import JobKind
 from replicated_exchange.oms.trading.account_checks import available_cash, available_to_buy
 from replicated_exchange.oms.trading.bookings import book
-from replicated_exchange.oms.trading.credit import surplus, withdrawable
-from replicated_exchange.oms.trading.credit_old_rules import worth_of
-from replicated_exchange.oms.trading.margin_calls import amount_of_call, review
+from replicated_exchange.oms.trading.credit_old_rules import surplus, withdrawable, worth_of
+from replicated_exchange.oms.trading.margin_calls import amount_of_call, judge
 from replicated_exchange.oms.trading.margin_checks import credit_of
 from replicated_exchange.oms.trading.partition_cash_shortfall import (
+    ask_for_lack,
     ask_for_margin,
     credit_of_limits,
+    free_cash,
 )
+from replicated_exchange.oms.trading.partition_reports import is_unsure
 from replicated_exchange.oms.trading.payouts import refusal_by_block
-from replicated_exchange.oms.trading.work import queue_job, spend
+from replicated_exchange.oms.trading.work import queue_job, spend, start_job
 
 ASKS_EVERY_NS: Final = 2 * 10**9
-"""How often a sub-account asks again for a call, or for the cash that it keeps."""
+"""How often a sub-account asks again for the cash that it keeps."""
 _TOGETHER: Final = 100
 """The most requests that one command repeats or ends."""
 _REQUEST_UNITS: Final = 20
@@ -42,7 +51,7 @@ def sub_account_of(state: ExchangeState, name: str) -> AccountState | None:
 
 
 def standing_of(state: ExchangeState, account: AccountState | None) -> Standing:
-    """O(positions). Under rules 6 it has the worth of the firm, from all its positions."""
+    """Under rules 6 it has the worth of the firm, from all its positions."""
     number = state.partitions.number
     if state.partitions.comparing:
         problem = f"partition {number} has yet to compare its cash with that of the others"
@@ -50,12 +59,14 @@ def standing_of(state: ExchangeState, account: AccountState | None) -> Standing:
     if account is None or state.ledger is None:
         return Standing()
     problem = refusal_by_block(state, account.name)
+    if state.is_divided:
+        return Standing(problem=problem)
     if account.is_called and not problem:
         problem = (
             f"{account.name} has a call in partition {number}, so assets cannot be withdrawn: see "
             "`exchange risk calls`"
         )
-    of_firm = () if account.lends_at_marks else state.ledger.accounts_in(account.firm)
+    of_firm = state.ledger.accounts_in(account.firm)
     worths = [worth_of(each) for each in of_firm]
     own = clamped(surplus(state, account)), clamped(state.partitions.moved(account.name))
     return Standing(*own, clamped(sum(worths)), min(worths, default=0) < 0, problem)
@@ -82,7 +93,7 @@ def _move(state: ExchangeState, account: AccountState, other: int, amount: int) 
     links[name] = link._replace(
         sent=link.sent + max(-amount, 0), received=link.received + max(amount, 0)
     )
-    state.partitions.post(Topic.CASH, name, [other])
+    state.partitions.post(Topic.CASH, name, None if state.is_divided else [other])
     note = f"{'from' if amount > 0 else 'to'} partition {other}"
     return book(state, account, BookingReason.PARTITION_MOVE, amount, reference=other, note=note)
 
@@ -100,6 +111,8 @@ def receive(state: ExchangeState, account: AccountState, other: int, total: int)
     for wants in state.partitions.wants.values():
         if want := wants.get(account.name):
             want.amount = max(want.amount - amount, 0)
+    if (floor := state.partitions.floors.get(account.name)) is not None:
+        state.partitions.floors[account.name] = max(floor - amount, 0)
     return _move(state, account, other, amount)
 
 
@@ -109,16 +122,36 @@ def give(
     """A sub-account gives at least half of what it can spare, so that few orders have to wait."""
     if amount <= 0:
         return []
-    spare = _spare(state, account, asker, purpose)
-    given = min(spare, amount if purpose == Purpose.PAYOUT else max(amount, spare // 2))
+    spare, credit = _spare(state, account, asker, purpose), 0
+    if state.is_divided and account.account_type == AccountType.HOUSE:
+        credit = state.settlement_credit(account.name)
+    half = 0 if purpose == Purpose.PAYOUT else (spare - credit) // 2
+    given = min(spare, max(amount, half))
+    if state.is_divided and (own := state.partitions.wants[Purpose.ORDER].get(account.name)):
+        own.amount = min(own.amount + given, HIGHEST_VALUE)
     return _move(state, account, asker, -given)
 
 
 def _spare(state: ExchangeState, account: AccountState, asker: int, purpose: int) -> int:
     partitions, name = state.partitions, account.name
-    if state.lost_history.uncompared:
+    if is_unsure(state):
         return 0
-    if partitions.comparing or account.is_called or name in state.arrears.debts:
+    free = (
+        free_cash(state, account)
+        if state.is_divided
+        else _free_by_old_rules(state, account, purpose)
+    )
+    if purpose in (Purpose.ORDER, Purpose.KEEP):
+        # Two sub-accounts that lack cash at once would swap theirs, and both orders would fail.
+        if name in partitions.wants[Purpose.ORDER] and partitions.number < asker:
+            return 0
+        payout = partitions.wants[Purpose.PAYOUT].get(name)
+        free -= partitions.keeps.get(name, 0) + (payout.payout if payout else 0)
+    return max(free, 0)
+
+
+def _free_by_old_rules(state: ExchangeState, account: AccountState, purpose: int) -> int:
+    if account.is_called or account.name in state.arrears.debts:
         return 0
     if purpose == Purpose.PAYOUT:
         return max(surplus(state, account), 0)
@@ -127,13 +160,7 @@ def _spare(state: ExchangeState, account: AccountState, asker: int, purpose: int
         free = min(free, available_to_buy(state, account))
     if needed := credit_of_limits(account):
         free = min(free, credit_of(account, state.rules) - needed)
-    if purpose in (Purpose.ORDER, Purpose.KEEP):
-        # Two sub-accounts that lack cash at once would swap theirs, and both orders would fail.
-        if name in partitions.wants[Purpose.ORDER] and partitions.number < asker:
-            return 0
-        payout = partitions.wants[Purpose.PAYOUT].get(name)
-        free -= partitions.keeps.get(name, 0) + (payout.payout if payout else 0)
-    return max(free, 0)
+    return free
 
 
 # --- this sub-account's own requests --------------------------------------------------------------
@@ -144,16 +171,44 @@ def wake_payout(state: ExchangeState) -> None:
         queue_job(state, JobKind.OPERATE, "", ())
 
 
+def may_decide(state: ExchangeState, purpose: int, name: str) -> bool:
+    """Whether all partitions have answered a request, and none with a lower number is deciding."""
+    partitions = state.partitions
+    lower = (x.reports.get(name) for at, x in partitions.peers.items() if at < partitions.number)
+    must_yield = purpose in DECISIONS and any(each and each.is_deciding for each in lower)
+    return not (partitions.wants[purpose][name].silent or must_yield)
+
+
 def end_request(state: ExchangeState, purpose: int, name: str) -> list[Event]:
-    """End a request, and let go on what has waited for it."""
-    del state.partitions.wants[purpose][name]
+    """End a request, and let go on what has waited for it. Without all answers an order is judged
+    by its sub-account, and nothing else starts."""
+    partitions, ledger, is_answered = (
+        state.partitions,
+        state.ledger,
+        may_decide(state, purpose, name),
+    )
+    assert ledger is not None, "nobody counts"
+    silent = partitions.wants[purpose].pop(name).silent
+    if purpose in DECISIONS and state.is_divided:
+        partitions.post(Topic.CASH, name)
     if purpose == Purpose.ORDER:
+        away = () if is_answered else tuple(x for x in silent if x in partitions.mute) or None
+        for session in state.sessions_of.get(name, ()) if state.is_divided else ():
+            if session in partitions.retries:
+                partitions.retries[session] = away
         state.waiting.release(line_of(name))
         state.waiting.owed = work.UNITS_TOGETHER
     elif purpose == Purpose.PAYOUT:
         wake_payout(state)
-    elif purpose == Purpose.CALL and state.ledger is not None:
-        return review(state, state.ledger, state.ledger.accounts[name], has_asked=True)
+    elif purpose == Purpose.CALL:
+        account = ledger.accounts[name]
+        if not state.is_divided:
+            account.needs_review = False
+        return judge(state, ledger, account, has_asked=is_answered or not state.is_divided)
+    elif purpose == Purpose.LIQUIDATION:
+        return start_job(state, JobKind.LIQUIDATE, name, (1,)) if is_answered else []
+    elif purpose != Purpose.KEEP and state.is_divided and not is_answered:
+        ask_for_lack(state, ledger.accounts[name], insists=True)
     return []
 
 
@@ -170,6 +225,8 @@ def end_requests(state: ExchangeState, until_ns: int) -> list[Event]:
 
 def lack_of_kept_cash(state: ExchangeState, account: AccountState) -> int:
     available = available_cash(account, state.rules)
+    if state.is_divided:
+        available = max(free_cash(state, account), 0)
     return 0 if available < 0 else state.partitions.keeps.get(account.name, 0) - available
 
 
@@ -180,13 +237,14 @@ def ask_for_kept_cash(state: ExchangeState, account: AccountState) -> None:
 
 
 def requests_are_due(state: ExchangeState, now_ns: int) -> bool:
-    """Whether a sub-account with a call, or with less than it should keep, must ask again: no
-    message says that another sub-account has cash again. O(accounts that keep cash)."""
+    """Whether a sub-account with less than it should keep must ask again, or under rules 6 one
+    with a call. O(accounts that keep cash)."""
     partitions, ledger = state.partitions, state.ledger
     if not partitions.peers or ledger is None or now_ns < partitions.duty_ns:
         return False
     keeping = (ledger.accounts[name] for name in partitions.keeps)
-    return bool(ledger.calls.open) or any(lack_of_kept_cash(state, each) > 0 for each in keeping)
+    has_calls = bool(ledger.calls.open) and not state.is_divided
+    return has_calls or any(lack_of_kept_cash(state, each) > 0 for each in keeping)
 
 
 def repeat_requests(state: ExchangeState) -> list[Event]:
@@ -195,9 +253,10 @@ def repeat_requests(state: ExchangeState) -> list[Event]:
     if not partitions.peers or ledger is None or state.last_time_ns < partitions.duty_ns:
         return []
     first = partitions.cursor
-    names = list(islice(chain(ledger.calls.open, partitions.keeps), first, first + _TOGETHER))
+    called = () if state.is_divided else ledger.calls.open
+    names = list(islice(chain(called, partitions.keeps), first, first + _TOGETHER))
     for account in map(ledger.accounts.__getitem__, names):
-        if account.is_called:
+        if account.name in called:
             ask_for_margin(state, account, amount_of_call(state, account))
         else:
             ask_for_kept_cash(state, account)

@@ -1,5 +1,5 @@
-"""The cash that a sub-account lacks. The checks decide whether it lacks any; these amounts
-only size the request to the other partitions (partition_cash.py)."""
+"""The cash that a sub-account can spare or lacks, and its requests to the other partitions.
+partition_cash.py moves it."""
 
 from __future__ import annotations
 
@@ -11,11 +11,17 @@ from replicated_exchange.oms.accounts.limits import AccountType
 from replicated_exchange.oms.events import RejectReason
 from replicated_exchange.oms.price import BASIS_POINTS
 from replicated_exchange.oms.state.exchange_state import ExchangeState
-from replicated_exchange.oms.state.partitions import Purpose
-from replicated_exchange.oms.trading.margin_checks import credit_of
+from replicated_exchange.oms.state.partitions import Purpose, Topic
+from replicated_exchange.oms.trading.margin_checks import borrows_shares, credit_of
 from replicated_exchange.oms.trading.risk import Refusal
-from replicated_exchange.oms.trading.settlement_late_cash import late_for_purchase
+from replicated_exchange.oms.trading.settlement_late_cash import (
+    late_cash,
+    late_for_purchase,
+    means_of,
+)
 
+_VAIN_WAITS_PER_S: Final = 20
+"""Of one account. Each wait costs two commits."""
 _CURED_BY_CASH: Final = (
     *(RejectReason.BUYING_POWER, RejectReason.CONCENTRATION_LIMIT, RejectReason.SECTOR_LIMIT),
 )
@@ -25,14 +31,25 @@ def note_refusal(
     state: ExchangeState, refusal: Refusal, position: Position, side: int, *change: int
 ) -> Refusal:
     """Raise CashLacking if an order that gets this refusal may wait for cash. Otherwise return the
-    refusal, which says that its figures are those of a sub-account. `change` has the shares, the
-    value and the loss that the order would add."""
+    refusal as the member gets it. `change` has the shares, the value and the loss that the order
+    would add."""
     (reason, found, limit), partitions = refusal, state.partitions
     if not partitions.attempt or reason not in _CURED_BY_CASH:
         return refusal
     amount = max(_lack_of_order(state, position, side == BUY, *change), 1)
-    partitions.note_lack(position.account.name, amount, state.last_time_ns)
-    part = f"in partition {partitions.number}; the others can spare no more, or have not answered"
+    name, now_ns = position.account.name, state.last_time_ns
+    part = f"in partition {partitions.number}; the others can spare no more"
+    if state.is_divided:
+        silent = partitions.answers.get(name)
+        silent = tuple(partitions.mute) if silent is None else silent
+        partitions.note_lack(name, amount, now_ns, 1 if silent else _VAIN_WAITS_PER_S)
+        if silent:
+            return RejectReason.PARTITION_AWAY, silent[0], ""
+        if partitions.has_all_answers(name) and position.account.account_type != AccountType.CASH:
+            return refusal
+    else:
+        partitions.note_lack(name, amount, now_ns)
+        part += ", or have not answered"
     return reason, found, f"{limit} {part}" if reason == RejectReason.BUYING_POWER else limit
 
 
@@ -77,8 +94,7 @@ def lack_of_margin(state: ExchangeState, account: AccountState) -> int:
 
 
 def ask_for_margin(state: ExchangeState, account: AccountState, least: int = 0) -> bool:
-    """Ask the other sub-accounts for what this one lacks, unless it has asked. Return whether it
-    asks."""
+    """`ask_for_lack` under rules 6. Return whether it asks."""
     is_margin = account.account_type == AccountType.MARGIN
     amount = max(least, lack_of_margin(state, account) if is_margin else 0)
     asks = amount > 0 and account.name not in state.partitions.wants[Purpose.MARGIN]
@@ -87,11 +103,49 @@ def ask_for_margin(state: ExchangeState, account: AccountState, least: int = 0) 
     return asks
 
 
-def ask_for_settlement(state: ExchangeState, account: AccountState) -> bool:
-    """The orders of a house account wait for no cash. So at the close it asks for the cash that
-    pays for its purchases and secures its short sales. Return whether it asks. O(positions)."""
-    if account.account_type != AccountType.HOUSE or not state.rules.guarantees_settlement:
+def free_cash(state: ExchangeState, account: AccountState) -> int:
+    """The cash that a sub-account can give away; below 0 it lacks so much. Money that may never
+    arrive does not move: dividends, and the proceeds of shares that it has not delivered."""
+    if account.account_type == AccountType.MARGIN:
+        return -lack_of_margin(state, account)
+    if account.account_type == AccountType.CASH:
+        return account.cash - account.held_buys - account.held_fees() - account.late_cash
+    short = (each for each in account.positions.values() if each.quantity < 0)
+    return means_of(state, account) - sum(max(x.quantity * x.mark - x.cost, 0) for x in short)
+
+
+def relies_on_others(state: ExchangeState, account: AccountState) -> bool:
+    """Whether its positions and orders pass their checks only with the other sub-accounts."""
+    assert state.ledger is not None, "nobody counts"
+    credit, unheld = credit_of(account, state.rules), account.cash - account.held_buys
+    of_sector = max(account.sectors.values(), default=0)
+    if account.tracks_margin and credit < _credit_for(account, 0, of_sector):
+        return True
+    if account.account_type == AccountType.CASH:
+        return unheld - account.held_fees() < late_cash(state, account)
+    if account.account_type != AccountType.MARGIN:
         return False
-    owed = sum(max(-each.quantity, 0) * each.mark for each in account.positions.values())
-    uncovered = state.gain_holds.uncovered.get(account.name, 0)
-    return ask_for_margin(state, account, max(-account.cash, owed - account.equity, uncovered))
+    is_small = credit < state.ledger.usual_rates(account).min_equity
+    return free_cash(state, account) < 0 or (is_small and (unheld < 0 or borrows_shares(account)))
+
+
+def ask_for_lack(state: ExchangeState, account: AccountState, *, insists: bool = False) -> None:
+    """Fetch what a sub-account lacks, if another has stated that it can spare some. At the close it
+    `insists` on an answer, because a run or the gains of its partners depend on it."""
+    partitions, name = state.partitions, account.name
+    lack = max(-free_cash(state, account), 0)
+    may_fail = lack and account.account_type != AccountType.MARGIN
+    purpose = Purpose.SETTLEMENT if may_fail else Purpose.MARGIN
+    if insists and (may_fail or name in state.gain_holds.uncovered):
+        partitions.wants[purpose].pop(name, None)
+    elif not (lack and any(each.free > 0 for each in partitions.reports(name))):
+        return
+    if name not in partitions.wants[purpose]:
+        partitions.want(purpose, name, lack, state.last_time_ns)
+
+
+def restate(state: ExchangeState, account: AccountState) -> None:
+    """Tell the other partitions of a change of a sub-account."""
+    if state.partitions.is_spread(account.name):
+        state.partitions.post(Topic.CASH, account.name)
+        ask_for_lack(state, account)

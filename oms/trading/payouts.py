@@ -8,6 +8,7 @@ from collections.abc import Iterable
 from contextlib import ExitStack
 from typing import Final
 
+from replicated_exchange.oms.accounts.figures import Figures
 from replicated_exchange.oms.accounts.ledger import AccountState, Position
 from replicated_exchange.oms.accounts.limits import AccountType
 from replicated_exchange.oms.price import format_amount, format_due
@@ -102,7 +103,7 @@ def refusal_of_shorts(state: ExchangeState, rows: Iterable[tuple[Position, int]]
     return ""
 
 
-def refusal_of_type(account: AccountState, account_type: int) -> str:
+def refusal_of_type(account: AccountState, account_type: int, rest: Figures) -> str:
     """A cash account owes neither cash nor shares, also after its open orders. O(positions)."""
     if account_type != _CASH or account.account_type == _CASH:
         return ""
@@ -113,9 +114,12 @@ def refusal_of_type(account: AccountState, account_type: int) -> str:
         if each.open_sell > each.quantity:
             sales = f"its open orders sell {each.open_sell:,} {symbol}"
             return f"{head}: {sales}, and it has {each.quantity:,}. Cancel them first"
-    if account.cash < 0:
-        return f"{head}: it owes {format_due(-account.cash)}. Deposit that first"
-    if account.held_buys > account.cash:
-        purchases = f"its open orders buy for {format_amount(account.held_buys)}"
-        return f"{head}: {purchases}, and it has {format_amount(account.cash)}. Cancel them first"
+    if rest.short_sales:
+        return f"{head}: it has short sales in another partition. Close or cancel them first"
+    cash, held = account.cash + rest.cash, account.held_buys + rest.held_buys
+    if cash < 0:
+        return f"{head}: it owes {format_due(-cash)}. Deposit that first"
+    if held > cash:
+        purchases = f"its open orders buy for {format_amount(held)}"
+        return f"{head}: {purchases}, and it has {format_amount(cash)}. Cancel them first"
     return ""

@@ -17,7 +17,6 @@ from replicated_exchange.oms.settlement_dates import (
     DEFAULT_PENALTY_PPM,
     SATURDAY_AND_SUNDAY,
 )
-from replicated_exchange.oms.state.clearing import Clearing
 from replicated_exchange.oms.state.exchange_state import ExchangeState
 from replicated_exchange.oms.state.work import Cursor, JobKind
 from replicated_exchange.oms.trading import settlement_cash, settlement_receivables
@@ -158,7 +157,7 @@ def _state_some(state: ExchangeState, occasion: Occasion, cursor: Cursor, room: 
         return events, (date, done)
     if not is_opening:
         first, most = sum(rules_done), max(room // _RULE_UNITS, _FEW_RULES)
-        rules = list(islice(islice(rule_events(state.clearing), first, None), most))
+        rules = list(islice(islice(rule_events(state), first, None), most))
         stated = [each for each in rules if each is not None]
         spend(state, _RULE_UNITS * len(stated))
         events += stated
@@ -213,13 +212,14 @@ def _balances(
     return events + [(copy, session, *part) for session in sessions for part in parts]
 
 
-def rule_events(clearing: Clearing) -> Iterator[Event | None]:
+def rule_events(state: ExchangeState) -> Iterator[Event | None]:
     """The events that give a new ledger the present rules. None stands for a rule that has its
     default, so that a change moves no later rule to an earlier place."""
 
     def event(is_needed: object, kind: EventKind, *fields: object) -> Event | None:
         return (int(kind), "", *fields) if is_needed else None
 
+    clearing = state.clearing
     holidays, weekend = (tuple(sorted(days)) for days in clearing.calendar)
     yield event(holidays, EventKind.SETTLEMENT_HOLIDAYS_SET, holidays, ())
     yield event(set(weekend) != SATURDAY_AND_SUNDAY, EventKind.SETTLEMENT_WEEKEND_SET, weekend)
@@ -230,5 +230,5 @@ def rule_events(clearing: Clearing) -> Iterator[Event | None]:
     for symbol, ppm in clearing.penalty_rates.items():
         yield event(symbol or ppm != DEFAULT_PENALTY_PPM, EventKind.PENALTY_RATE_SET, symbol, ppm)
     for name, (credit, is_market_maker, _) in clearing.members.items():
-        yield event(credit, EventKind.SETTLEMENT_CREDIT_SET, name, credit)
+        yield event(credit, EventKind.SETTLEMENT_CREDIT_SET, name, state.settlement_credit(name))
         yield event(is_market_maker, EventKind.MARKET_MAKER_SET, name, True)

@@ -107,13 +107,19 @@ def _is_secured(state: ExchangeState, name: str, symbol: str = "", more: int = 0
     the instruments of its fails, after its open sales and `more` of `symbol`. O(its fails)."""
     if state.ledger is None or not state.rules.guarantees_settlement:
         return False
+    rest, equity = state.rest_of(name), state.ledger.accounts[name].equity
+    return failed_value(state, name, symbol, more) + rest.failed_value <= equity + rest.equity
+
+
+def failed_value(state: ExchangeState, name: str, symbol: str = "", more: int = 0) -> int:
+    assert state.ledger is not None, "nobody counts"
     account, owed = state.ledger.accounts[name], 0
-    for each, fail in state.clearing.fails[name].items():
+    for each, fail in state.clearing.fails.get(name, {}).items():
         position = account.positions.get(each)
         short = position.open_sell - position.quantity if position else 0
         shares = max(short + more * (each == symbol), fail.lacking)
         owed += shares * state.ledger.securities[each].mark
-    return owed <= account.equity
+    return owed
 
 
 def _is_overdue(state: ExchangeState, symbol: str, fail: Fail, is_secured: bool) -> bool:

@@ -9,10 +9,10 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterable
-from itertools import accumulate
 
 from replicated_exchange.oms.accounts.corporate_action_entitlements import CASH_PER_UNIT
 from replicated_exchange.oms.accounts.cost import share
+from replicated_exchange.oms.accounts.figures import later_than
 from replicated_exchange.oms.accounts.ledger import AccountState, Position
 from replicated_exchange.oms.state.exchange_state import ExchangeState
 from replicated_exchange.oms.state.receivables import BORROWED, CASH, OTHER, STATED, UNDATED
@@ -26,6 +26,17 @@ def late_cash(state: ExchangeState, account: AccountState, symbols: Iterable[str
     several cycles it is O(positions + obligations)."""
     if state.ledger is None or not state.ledger.has_cycles:
         return account.late_cash
+    return account.late_cash + later_than(first_date(state, symbols), money_due(state, account))
+
+
+def first_date(state: ExchangeState, symbols: Iterable[str] = ()) -> int:
+    """The earliest date on which a purchase of one of these instruments settles, or else of any."""
+    date_of = settlement_dates(state, current_date(state))
+    return min(map(date_of, [*symbols] or ["", *state.clearing.cycles]))
+
+
+def money_due(state: ExchangeState, account: AccountState) -> tuple[tuple[int, int], ...]:
+    """The net money of trades and open purchases, by settlement date."""
     receivables, date_of = state.receivables, settlement_dates(state, current_date(state))
     due = Counter[int]()
     for (batch, symbol, asset), amount in open_amounts(receivables, account).items():
@@ -35,17 +46,39 @@ def late_cash(state: ExchangeState, account: AccountState, symbols: Iterable[str
     for symbol, position in account.positions.items():
         if position.open_buy_value:
             due[date_of(symbol)] -= position.open_buy_value
-    first = min(map(date_of, [*symbols] or ["", *state.clearing.cycles]))
-    later = (due[date] for date in sorted(due, reverse=True) if date > first)
-    return account.late_cash + max(accumulate(later, initial=0))
+    return tuple(sorted(row for row in due.items() if row[1]))
 
 
-def late_for_purchase(state: ExchangeState, position: Position, shares: int) -> int:
+def late_for_purchase(
+    state: ExchangeState, position: Position, shares: int, is_open: bool = False
+) -> int:
     """The same for so many more shares in open purchases. An account may buy the shares that it
-    owes with any of its cash, because its proceeds wait for them."""
+    owes with any of its cash, because its proceeds wait for them. `is_open` is that of
+    `refusal_of_margin`."""
     if position.quantity < 0 and position.only_closes(True, shares):
         return 0
-    return late_cash(state, position.account, [position.security.symbol])
+    late = late_cash(state, position.account, [position.security.symbol])
+    if state.partitions.peers and state.rules.judges_whole_accounts:
+        return _late_in_a_partition(state, position, late, is_open)
+    return late
+
+
+def _late_in_a_partition(state: ExchangeState, position: Position, late: int, is_open: bool) -> int:
+    """Proceeds keep their date when they move: their giver lacks them until then, and that counts
+    here. Below 0, an open order may overdraw this sub-account by so much."""
+    account, partitions = position.account, state.partitions
+    name, has_cycles = account.name, state.ledger is not None and state.ledger.has_cycles
+    others = [x.figures for x in partitions.reports(name) if has_cycles or x.relies_on_others]
+    if not (others or is_open):
+        return late
+    date = first_date(state, [position.security.symbol])
+    alone = late + sum(max(-each.cash_in_time(date), 0) for each in others)
+    if not (is_open or partitions.has_all_answers(name)):
+        return alone
+    rest = partitions.rest_of(name)
+    due = money_due(state, account) if follows_ledger(state) else ()
+    together = account.late_cash - rest._replace(due=rest.due + due).cash_in_time(date)
+    return min(late, together) if is_open else min(alone, max(together, account.late_cash))
 
 
 def late_for_open_purchases(state: ExchangeState, account: AccountState) -> int:
@@ -56,12 +89,15 @@ def late_for_open_purchases(state: ExchangeState, account: AccountState) -> int:
 def unpaid_debt(state: ExchangeState, account: AccountState) -> int:
     """The money that a debtor still lacks when all its trades have settled. A sale lowers it at
     once, while the debt lasts until the run."""
-    member = state.clearing.members.get(account.name)
+    return max(-means_of(state, account) - state.rest_of(account.name).means, 0)
+
+
+def means_of(state: ExchangeState, account: AccountState) -> int:
     owed = sum(
         each.quantity * each.mark for each in account.positions.values() if each.quantity < 0
     )
     means = account.cash - _without_a_trade(state, account) + owed
-    return max(-means - (member.credit if member else 0), 0)
+    return means + state.settlement_credit(account.name)
 
 
 def _without_a_trade(state: ExchangeState, account: AccountState) -> int:

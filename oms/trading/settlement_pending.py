@@ -29,7 +29,10 @@ def refusal_of_cash(state: ExchangeState, account: AccountState, amount: int, sp
     """The text for an `amount` above the settled cash that the account can `spare`."""
     clearing, name = state.clearing, account.name
     dates = (date for date, due in clearing.unsettled.items() if due.get(name, 0) > 0)
-    if follows_ledger(state):
+    here, elsewhere = unsettled_cash(state, account), state.rest_of(name).unsettled
+    if elsewhere and not here:
+        advice = f"They wait for their settlement (`exchange clearing balances {name}`)"
+    elif follows_ledger(state):
         if not (proceeds := awaited(state, account, CASH)):
             return (
                 f"{name} has {format_exactly(spare)} to spare without the credit of shares that "
@@ -42,7 +45,7 @@ def refusal_of_cash(state: ExchangeState, account: AccountState, amount: int, sp
         advice = _how_to_settle(state)
     return (
         f"{name} has {format_exactly(spare)} of settled cash to spare, and "
-        f"{format_exactly(unsettled_cash(state, account))} of its proceeds have not settled: "
+        f"{format_exactly(here + elsewhere)} of its proceeds have not settled: "
         f"{format_exactly(amount)} cannot be withdrawn. {advice}"
     )
 

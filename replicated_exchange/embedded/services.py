@@ -39,9 +39,11 @@ from replicated_exchange.oms.events.schema import as_json
 from replicated_exchange.oms.events.table import RECORDED, kinds_of
 from replicated_exchange.oms.local_time import local_date, local_time_ns
 from replicated_exchange.oms.trading.band_pauses import closing_extensions
+from replicated_exchange.oms.trading.dates import due_run
 from replicated_exchange.oms.trading.margin_liquidation import times_of_rounds
 from replicated_exchange.oms.trading.margin_revaluation import revaluation_is_due
 from replicated_exchange.oms.trading.mark_quotes import times_of_looks
+from replicated_exchange.oms.trading.partition_margin import has_news
 from replicated_exchange.oms.trading.stop_losses import next_call_ns
 
 if TYPE_CHECKING:
@@ -454,6 +456,8 @@ class Services:
         moments = [*times_of_looks(state, now_ns), *times_of_rounds(state, now_ns)]
         if state.ledger and revaluation_is_due(state, then_ns := now_ns + state.ledger.revalue_ns):
             moments.append(then_ns)
+        if state.is_divided and (due_run(state, now_ns) or has_news(state, now_ns)):
+            moments.append(now_ns)
         return (max(min(moments), now_ns) // _SECOND_NS + 1) * _SECOND_NS if moments else 0
 
     async def _next_duty_ns(self, now_ns: int) -> int:

@@ -11,7 +11,7 @@ from money_schemes import ALL, Schemes
 from support.seeds import seeds
 
 from replicated_exchange.harness.whole.broker import Objection
-from replicated_exchange.oms.trading import credit, gain_holds, settlement_receivables
+from replicated_exchange.oms.trading import account_figures, gain_holds, settlement_receivables
 from replicated_exchange.oms.version import CURRENT_RULES
 
 ROUNDS = 12
@@ -26,7 +26,7 @@ def without(*rules):
     return [(CURRENT_RULES, rule, False) for rule in rules]
 
 
-NO_HOLDS = [(credit, "held_gains", lambda state, name: 0)]
+NO_HOLDS = [(account_figures, "held_gains", lambda state, name: 0)]
 CORRECTIONS = {
     "small trades move the mark": (Schemes.follow_small_trades, without("marks_follow_the_market")),
     "a false close is not paid out": (

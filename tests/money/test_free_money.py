@@ -14,7 +14,7 @@ from replicated_exchange.matching.types import BUY, SELL, OrderType
 from replicated_exchange.oms.commands import CommandKind as Kind
 from replicated_exchange.oms.events import TradingState
 from replicated_exchange.oms.state import work
-from replicated_exchange.oms.trading import credit
+from replicated_exchange.oms.trading import account_figures
 from replicated_exchange.oms.version import CURRENT_RULES
 
 MUST_HAPPEN = (
@@ -82,6 +82,6 @@ def hand_over_and_leave(players):
 def test_the_broker_objects_if_the_gain_from_a_debtor_is_not_held(monkeypatch):
     monkeypatch.setattr(Players, "commands", hand_over_and_leave)
     assert search(1, is_compiled=False).seen["payouts beside a held gain"] == 30
-    monkeypatch.setattr(credit, "held_gains", lambda state, name: 0)
+    monkeypatch.setattr(account_figures, "held_gains", lambda state, name: 0)
     with pytest.raises(Objection, match="unpaid gain"):
         search(1, is_compiled=False)

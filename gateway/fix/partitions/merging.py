@@ -25,6 +25,7 @@ from replicated_exchange.gateway.order_entry import PastEvent
 from replicated_exchange.native.events import NumberedEvents
 from replicated_exchange.oms.commands import HOME, PARTITIONS_MAX
 from replicated_exchange.oms.events import (
+    AccountCalled,
     EmergencyClosed,
     Event,
     EventKind,
@@ -33,7 +34,10 @@ from replicated_exchange.oms.events import (
 )
 from replicated_exchange.protocols.fix import NS_PER_SECOND, parse_utc_timestamp
 
-_OF_ALL_PARTITIONS: Final = frozenset((EventKind.STATUS_SET, EventKind.EMERGENCY_CLOSED))
+_OF_CALLS: Final = EventKind.ACCOUNT_CALLED, EventKind.CALL_ENDED
+_OF_ALL_PARTITIONS: Final = frozenset(
+    (EventKind.STATUS_SET, EventKind.EMERGENCY_CLOSED, *_OF_CALLS)
+)
 """Without a symbol, each partition has such an event."""
 _SAME_STOP_S: Final = 2
 """A partition may get one stop twice within this time: from its relay, and from the operator."""
@@ -244,6 +248,8 @@ class PartitionedDropCopy(DropCopy):
 def _is_told(store: SessionStore, event: Event, seq: int, transact_time: str) -> bool:
     """Whether the client has this news already. The mark of a party is its latest status. That of
     an emergency is its time, and a bit for each partition that has reported it."""
+    if event[0] in _OF_CALLS:
+        return _is_copy_of_a_call(store, event, seq // SHARD_NUMBERS)
     if event[0] == EventKind.STATUS_SET:
         status = StatusSet(*event)
         if status.symbol:
@@ -260,3 +266,16 @@ def _is_told(store: SessionStore, event: Event, seq: int, transact_time: str) ->
     is_told = bool(mark) and (not mark & bit or time_s - (mark >> PARTITIONS_MAX) <= _SAME_STOP_S)
     store.append_mark("emergency", (mark if is_told else time_s << PARTITIONS_MAX) | bit)
     return is_told
+
+
+def _is_copy_of_a_call(store: SessionStore, event: Event, number: int) -> bool:
+    """The mark has the start of the latest call in ms, and the partition whose events report it:
+    the first that has, and then home."""
+    name = f"call {event[1]}"
+    since_ms, reporter = divmod(store.marks.get(name, number), PARTITIONS_MAX)
+    if event[0] == EventKind.CALL_ENDED:
+        return number != reporter
+    its_ms = AccountCalled(*event).since_ns // 10**6
+    if its_ms > since_ms or number == HOME:
+        store.append_mark(name, its_ms * PARTITIONS_MAX + number)
+    return its_ms <= since_ms and number != reporter

@@ -189,7 +189,8 @@ def _check_session(state: ExchangeState, session: Session) -> None:
         assert number > 0, f"{session.name}: channel {channel} has used {number}"
     account = session.account
     statuses = state.statuses.applying_to(account.firm, account.account, session.name)
-    statuses += state.kyc.restrictions(account.account) + state.partitions.restrictions()
+    statuses += state.kyc.restrictions(account.account)
+    statuses += state.partitions.restrictions(account.account)
     statuses += state.clearing.late_symbols(account.account)
     assert session.statuses == statuses, f"{session.name} has the statuses {statuses}"
     takes_orders = session.order_entry_enabled and not session.is_locked and not statuses
