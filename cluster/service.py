@@ -301,6 +301,10 @@ class Service(ABC):
 
     # --- called by the leader to append the service's own commands ---
 
+    follows_outage: Callable[[int], bool] = staticmethod(lambda now_ns: False)
+    """A node that leads sets this function for `urgent_command`. It returns whether an entry of
+    that time would be the first after an outage (cluster/outages.py)."""
+
     def is_new(self) -> bool:
         """Whether the first commands of a new cluster are still missing (NodeSettings)."""
         return False

@@ -29,6 +29,9 @@ BY_NAME: Final = "by name"
 NO_KEY: Final = "no key"
 """The field is not a key of the file."""
 
+OUTAGE_S: Final = 3.0
+"""A cluster that has had no leader for longer was away (cluster/outages.py)."""
+
 
 class Text(NamedTuple):
     """Annotates a key that is printable ASCII without `=`, which is valid in any message."""

@@ -238,7 +238,7 @@ COMMANDS = {
     "partitions check": ("replicated_exchange.exchange.commands.cluster.partitions", "Compare the common data and the cash of all partitions."),
     "partitions keep": ("replicated_exchange.exchange.commands.cluster.partitions", "Show or set the cash that an account keeps in a partition."),
     "partitions list": ("replicated_exchange.exchange.commands.cluster.partitions", "Show each partition with its instruments."),
-    "partitions release": ("replicated_exchange.exchange.commands.cluster.partitions", "Let a restored partition take orders while another is away."),
+    "partitions release": ("replicated_exchange.exchange.commands.cluster.partitions", "Let a partition take orders while another is away."),
     "partitions shares": ("replicated_exchange.exchange.commands.cluster.partitions", "Show or set the shares of the partitions in limits."),
     "records": ("replicated_exchange.exchange.command_tree", "Read events, and manage the archive and historical data."),
     "records archive": ("replicated_exchange.exchange.commands.records.archive", "List and check the archived days."),

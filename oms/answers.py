@@ -521,6 +521,7 @@ class Proposal(TypedDict):
     keeps_closed: Sequence[str]
     expires_ns: int | None
     is_followed: NotRequired[bool]
+    closes_market: NotRequired[bool]
     partition: NotRequired[int]
 
 
@@ -643,6 +644,8 @@ class Partition(TypedDict):
     comparing: Sequence[int]
     peers: Sequence[Peer]
     is_changing: bool
+    unread: NotRequired[Sequence[int]]  # only while it catches up
+    day_ended_ns: NotRequired[int]  # only if it takes the end of a day from an operator
 
 
 class Placed(Paged):

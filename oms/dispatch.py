@@ -24,6 +24,7 @@ from replicated_exchange.oms.handlers.sessions import ONLY_CANCELS, open_ahead
 from replicated_exchange.oms.handlers.targets import by_number
 from replicated_exchange.oms.members import MEMBER_COMMANDS
 from replicated_exchange.oms.operators.declaration import Handler
+from replicated_exchange.oms.partitions.catching_up import while_catching_up
 from replicated_exchange.oms.partitions.waits import carry_out
 from replicated_exchange.oms.refusals import refusal_event
 from replicated_exchange.oms.state import waiting_commands, work
@@ -98,9 +99,13 @@ class Dispatcher:
         handler = self._handlers.get(command[0])
         if handler is None:
             raise ValueError(f"no command has the kind {command[0]}: {command!r}")
-        has_peers = state.partitions.peers
         try:
-            events = carry_out(state, handler, command) if has_peers else handler(state, command)
+            if not state.partitions.peers:
+                events = handler(state, command)
+            elif state.partitions.returned_ns:
+                events = while_catching_up(state, handler, command)
+            else:
+                events = carry_out(state, handler, command)
         except RefusedError as problem:
             events = [refusal_event(state.rules, str(problem))]
         if state.ledger is not None and state.ledger.touched:

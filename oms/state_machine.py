@@ -144,7 +144,11 @@ class ExchangeStateMachine:
         version = state.rules.version
         store, state.customers.wakes = state.store, True
         try:
-            if store is None or not SHARED_RULES_VERSION <= version <= native.core.RULES_VERSION:
+            if (
+                store is None
+                or not SHARED_RULES_VERSION <= version <= native.core.RULES_VERSION
+                or state.partitions.returned_ns  # the core would move pegged orders after a cancel
+            ):
                 unpacked = unpack(commands)
                 self.python_commands += len(unpacked)
                 events.extend(self._carry_out(unpacked, first_event_seq))

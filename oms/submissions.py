@@ -93,6 +93,7 @@ _MAY_END_WITH: Final[dict[int, tuple[tuple[str, Any, Any], ...]]] = {
     CommandKind.SET_ROUTING: (("round_lots", tuple[tuple[_NAME, int], ...], ()),),
     CommandKind.FILL_CHILD: (("cum_qty", int | None, None), ("problem", _NAME, "")),
     CommandKind.SET_KYC_STATES: (("last_findings", tuple[_NAME, ...], ()),),
+    CommandKind.END_DAY: (("ended_ns", int, 0),),
     CommandKind.CHANGE_ROUND: (("duration_s", int, 0),),
     CommandKind.ADD_USER: (("firm", Annotated[str, _LONGEST], ""), ("key_end_s", int, 0)),
     CommandKind.ADD_USER_KEY: (("key_end_s", int, 0),),

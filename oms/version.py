@@ -230,6 +230,9 @@ class Rules:
         """A SetProtection may have the decline that restricts short sales."""
         self.changes_market_in_pieces = since_5
         """Large auctions, phases, ticks and the change of day continue in later entries."""
+        self.learns_missed_halts = since_7
+        """A partition that was away reads the others before it matches, and a halt that has ended
+        meanwhile still cancels its orders. Any partition takes the end of a day."""
 
         # Long work
         self.completes_instruments = since_6

@@ -43,6 +43,7 @@ from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.machine.timings import PEER_STALL_FACTOR, Pauses
 from replicated_exchange.cluster.member_view import MemberView
 from replicated_exchange.cluster.membership import Membership
+from replicated_exchange.cluster.outages import Outages
 from replicated_exchange.cluster.runtime import Message, Runtime, Timer
 from replicated_exchange.cluster.settings import Durability, NodeSettings
 from replicated_exchange.cluster.snapshots.node_storage import NodeStorage
@@ -156,6 +157,7 @@ class Consensus:
             node_id, settings.max_clock_difference_ms, network, wall_clock_ns, steady_clock_ns
         )
         self.clock.log_reached(storage.replica.last_time_ns)
+        self.outages = Outages(storage.replica, self.clock)
         self._new_core = partial(
             RaftCore,
             settings,
@@ -615,6 +617,8 @@ class Consensus:
         elif kind.startswith("snapshot_"):
             self.snapshots.handle(peer_id, message)
         elif kind != "higher_term":
+            if kind == "campaign_now" and message["term"] == core.term:
+                self.outages.handed_over(self._time())
             self.elections.handle(peer_id, message, self._time())
         elif guard.deposes_leader(message, current_term=core.term, is_leader=core.is_leader):
             core.adopt_term(peer_id, message["term"])
@@ -752,7 +756,10 @@ class Consensus:
             self._core.step_down()
         if self.is_leader:
             self._timer.leads(now_s)
+            self.outages.led(now_s, by_this_node=True)
         elif self.observer is None:
+            if self._leader_position[0]:
+                self.outages.led(self._leader_position[2], by_this_node=False)
             self._or_fail(self.elections.stand_if_due, now_s)
         if self.observer is None:
             self.elections.ask_for_positions(now_s)

@@ -323,7 +323,9 @@ class Leadership:
         if self.replica.last_time_ns and (warning := about_long_stop(passed_ns)):
             logger.warning("%s", warning)
         self._in_flight = False
-        service = self.service
+        service, outages = self.service, self.raft.outages
+        outages.led(self._runtime.time(), by_this_node=True)
+        service.follows_outage = lambda ns: outages.is_first_entry(self._runtime.time(), ns)
         if self.settings.shard and self.replica.is_blank():
             self._renumbers_at = self.replica.next_event_seq
             self.submit_own((START_SHARD, self.settings.shard))

@@ -24,7 +24,9 @@ def with_partitions(number: int, count: int, scheduled: LeaderTask | None) -> Le
         may_add = state.is_loaded and state.rules.version >= FIRST_RULES
         if may_add and len(state.partitions.peers) < count - 1:
             return (SetPartitions(CommandKind.SET_PARTITIONS, number, count, is_new=False),)
-        return () if scheduled is None else scheduled(state, now_ns, clients)
+        if scheduled is None or state.partitions.unread:  # the outage lasts until it has caught up
+            return ()
+        return scheduled(state, now_ns, clients)
 
     return due_commands
 

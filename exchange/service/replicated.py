@@ -27,6 +27,7 @@ from replicated_exchange.exchange.service.dates import date_in, next_date
 from replicated_exchange.exchange.service.user_access import UserAccess
 from replicated_exchange.oms import credentials
 from replicated_exchange.oms.commands import (
+    CatchUp,
     ClockTick,
     CommandKind,
     ContinueWork,
@@ -151,6 +152,8 @@ class ExchangeService(Service):
         int(CommandKind.KEEP_CASH): NewCommand(6),
         int(CommandKind.RELEASE_PARTITION): NewCommand(6),
         int(CommandKind.SET_LIMIT_SHARES): NewCommand(6),
+        int(CommandKind.CATCH_UP): NewCommand(7),
+        int(CommandKind.END_DAY): NewCommand(7, earlier_fields=1),
         int(CommandKind.END_QUARANTINE): NewCommand(7),
         int(CommandKind.BOOK_AGAIN): NewCommand(  # a restored backup has the rules of its release
             7, is_known=lambda service: bool(service.state.lost_history.gaps)
@@ -305,6 +308,9 @@ class ExchangeService(Service):
         state = self.state
         if state.lost_history.is_released:
             return renumbering(Loss.RELEASE)
+        has_peers = state.partitions.peers and state.rules.learns_missed_halts
+        if has_peers and self.follows_outage(now_ns):
+            return CatchUp(CommandKind.CATCH_UP)
         if _CHANGE_DATE in state.work.waiting:
             return ContinueWork(CommandKind.CONTINUE_WORK)
         if 0 < state.dates.ends_ns <= now_ns or state.dates.wanted_zone:
@@ -314,6 +320,8 @@ class ExchangeService(Service):
     def due_commands(self, now_ns: int) -> Sequence[Command]:
         if opening_is_due(self.state):
             return opening_commands(self.state, only_if_due=True)
+        if self.state.partitions.returned_ns:
+            return () if self.state.partitions.unread else (_CLOCK_TICK,)
         is_idle = not (self.state.tasks.open or self.state.work.waiting)
         if is_idle and (date := due_run(self.state, now_ns)):
             return (Settle(CommandKind.SETTLE, date),)

@@ -8,7 +8,7 @@ from collections.abc import Awaitable, Callable, Iterable
 from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
-from typing import Any, Final
+from typing import Any, Final, NamedTuple, TypeAlias
 
 from replicated_exchange.cluster.codec import GRANT
 from replicated_exchange.cluster.errors import ClientRefused, NoQuorum
@@ -26,6 +26,7 @@ from replicated_exchange.oms.events import CancelReason, Event, EventKind, Order
 from replicated_exchange.oms.operators.outcomes import Outcome, TaskWatch, answer_to, result_of
 from replicated_exchange.oms.operators.reach import (
     Reach,
+    closes_market,
     divided,
     is_followed,
     may_be_halt,
@@ -33,6 +34,7 @@ from replicated_exchange.oms.operators.reach import (
     symbols_in,
 )
 from replicated_exchange.oms.queries import catalog
+from replicated_exchange.oms.state.partitions import catching_up_text
 
 _FIRST_PAUSE_S: Final = 0.01
 _LONGEST_PAUSE_S: Final = 0.5
@@ -55,6 +57,9 @@ _EFFECTS: Final[dict[int, tuple[EventKind, ...]]] = {
 """By the kind of a command: the events of the partitions that follow it, which its sender needs."""
 
 
+_Submit: TypeAlias = Callable[[int, Command], Awaitable[list[Event]]]
+
+
 @dataclass
 class Given:
     """What became of a command."""
@@ -67,6 +72,8 @@ class Given:
     """The partitions that may not have it, each with the reason."""
     must_repeat: bool = False
     """Whether they get it only if it is given again. Otherwise their relays bring it."""
+    stopped: set[int] = field(default_factory=set)
+    """Those of them that are known to match nothing until they have it."""
 
     @property
     def events(self) -> list[Event]:
@@ -84,10 +91,10 @@ class Given:
             return ""
         later = "Give it again" if self.must_repeat else "It takes effect there by itself"
         reasons = "; ".join(self.missing[number] for number in sorted(self.missing))
-        return (
-            f"the command has not reached {reasons}. {later} afterwards. Until then, a partition "
-            "that runs may trade as before"
-        )
+        meanwhile = "a partition that runs may trade as before"
+        if self.stopped >= self.missing.keys():
+            meanwhile = "nothing trades there"
+        return f"the command has not reached {reasons}. {later} afterwards. Until then, {meanwhile}"
 
 
 class _Refused(Exception):
@@ -109,7 +116,7 @@ async def give(
 
     A refusal is among the events. Raises Unreachable and NoQuorum if no partition has taken it."""
     try:
-        parts, has_followers = await _route(partitions, command)
+        parts, has_followers, closes = await _route(partitions, command)
     except _Refused as refusal:
         return Given({HOME: [_refusal(str(refusal))]})
     reach = Reach.COMMON if command[0] == GRANT else reach_of(command)
@@ -118,11 +125,12 @@ async def give(
     starts: dict[int, int] = {}
 
     async def note_start(number: int) -> None:
-        if kinds and number != HOME:
-            starts[number] = (await partitions.ask(number, catalog.STATUS))["event_seq"]
+        is_wanted = kinds and number != HOME and number not in starts
+        if is_wanted and (event_seq := await partitions.at(number, _last_event)):
+            starts[number] = event_seq
 
-    async def submit(number: int) -> list[Event]:
-        own = parts[number]
+    async def submit(number: int, other: Command = ()) -> list[Event]:
+        own = other or parts[number]
         await note_start(number)
         events = await partitions.at(
             number,
@@ -139,6 +147,9 @@ async def give(
         given = Given(await partitions.of_those_there(submit, parts))
         if not given.answers:
             raise partitions.away[min(parts)]
+    elif command[0] == CommandKind.END_DAY:
+        await partitions.of_those_there(note_start, others)
+        given = await _end_day(partitions, command, submit)
     else:
         unread = await _with_unread_stops(partitions, others) if reach == Reach.HALT else {}
         await partitions.of_those_there(note_start, others)
@@ -157,8 +168,11 @@ async def give(
         changes_market = EventKind.TRADING_ACTION in kinds
         work_s = options.get("timeout_s", admin.TIMEOUT_S) if changes_market else 0.0
         late = await await_followers(partitions, sources, work_s)
-        has_it = given.answers.keys() if reach == Reach.HALT else ()  # also without its relay
+        has_it = given.answers.keys() if reach == Reach.HALT or closes else ()  # without its relay
         given.missing |= {number: why for number, why in late.items() if number not in has_it}
+        if closes:
+            stop = (int(CommandKind.CATCH_UP),)
+            given.stopped = {*await _directly(partitions, late.keys() - has_it, stop, submit)}
         for number in sorted(starts.keys() - given.missing.keys()):
             with suppress(*AWAY, ClientRefused):  # the command has succeeded all the same
                 effects = await _events_since(partitions, number, starts[number], kinds)
@@ -167,27 +181,79 @@ async def give(
     return given
 
 
+async def _last_event(nodes: admin.Addresses, tls: admin.Tls) -> int:
+    """0 without a leader. The command itself waits for one until the partition will take the gap
+    for an outage (cluster/outages.py), so it either arrives or is read before any match."""
+    try:
+        return int(
+            (await catalog.STATUS.ask(partial(admin.ask_leader, nodes, tls=tls)))["event_seq"]
+        )
+    except NoQuorum:
+        return 0
+
+
+async def _end_day(partitions: Partitions, command: Command, submit: _Submit) -> Given:
+    """The first partition that answers approves it and gives it its time. The others get it with
+    that time, by which they know the copy that their relays bring."""
+    answers = await partitions.of_those_there(lambda number: submit(number, command), [HOME])
+    for number in partitions.nodes:
+        if not answers:
+            answers = await _directly(partitions, [number], command, submit)
+    if not answers:
+        raise partitions.away[HOME]
+    [(first, events)] = answers.items()
+    if result_of(events).has_effect:
+        with suppress(*AWAY):
+            if ended_ns := (await partitions.ask(first, catalog.PARTITION)).get("day_ended_ns"):
+                others = partitions.nodes.keys() - {first}
+                found = await _directly(partitions, others, (*command, ended_ns), submit)
+                answers |= {n: each for n, each in found.items() if result_of(each).has_effect}
+    return Given(answers)
+
+
+async def _directly(
+    partitions: Partitions, numbers: Iterable[int], command: Command, submit: _Submit
+) -> dict[int, list[Event]]:
+    """The answers of those partitions that are there, and whose rules let a close pass their
+    relays."""
+
+    async def answer(number: int) -> list[Event]:
+        await partitions.at(number, admin.find_leader, wait_s=admin.TIMEOUT_S)
+        facts = await partitions.ask(number, catalog.PARTITION)
+        return await submit(number, command) if "day_ended_ns" in facts else []
+
+    answers = await partitions.of_those_there(answer, sorted(numbers))
+    return {number: events for number, events in answers.items() if events}
+
+
 def _refusal(problem: str) -> Event:
     return int(EventKind.COMMAND_REFUSED), "", problem
 
 
-async def _route(partitions: Partitions, command: Command) -> tuple[dict[int, Command], bool]:
-    """The commands by partition, and whether the other partitions follow their effect."""
+class _Route(NamedTuple):
+    parts: dict[int, Command]  # by partition
+    has_followers: bool  # the other partitions follow their effect
+    closes: bool = False  # that effect is the close of the market
+
+
+async def _route(partitions: Partitions, command: Command) -> _Route:
     if command[0] == GRANT:
-        return {HOME: command}, True
+        return _Route({HOME: command}, True)
     reach, only, kind = reach_of(command), partitions.only, command[0]
     if kind == CommandKind.APPROVE_CHANGE:
         partition, number = local_number(command[1])
         if partition not in partitions.nodes:
             raise _Refused(f"there is no partition {partition}")
         found = await partitions.ask(partition, catalog.PROPOSAL, number)
-        return {partition: (kind, number, command[2])}, bool(found and found["is_followed"])
+        is_shared = bool(found and found["is_followed"])
+        closes = bool(command[2] and found and found.get("closes_market"))
+        return _Route({partition: (kind, number, command[2])}, is_shared, closes)
     if kind in _BY_NUMBER:
-        return {partitions.of_number(command[1]): command}, False
+        return _Route({partitions.of_number(command[1]): command}, False)
     if reach == Reach.HALT and only is not None:
         raise _Refused("this holds in all partitions: leave out --partition, or name instruments")
     if reach == Reach.HALT and may_be_halt(command):
-        return dict.fromkeys(partitions.nodes, command), True
+        return _Route(dict.fromkeys(partitions.nodes, command), True)
     await partitions.place(symbols := symbols_in(command))
     parts = divided(command, partitions.known_place, len(partitions.nodes))
     if reach == Reach.EACH:
@@ -202,7 +268,7 @@ async def _route(partitions: Partitions, command: Command) -> tuple[dict[int, Co
         _, indices = await partitions.ask(HOME, catalog.INDICES)
         if taken := {row[0] for row in indices} & {*symbols}:
             raise _Refused(f"{min(taken)} is an index: give the instrument another symbol")
-    return parts or {only or HOME: command}, is_followed(command)
+    return _Route(parts or {only or HOME: command}, is_followed(command), closes_market(command))
 
 
 async def _with_unread_stops(partitions: Partitions, others: list[int]) -> dict[int, str]:
@@ -288,14 +354,18 @@ async def await_followers(
                 continue
             before, read = read, {each["number"]: tuple(each["read"]) for each in facts["peers"]}
             late = [source for source in wanted if read.get(source, ()) < wanted[source]]
-            if not late and not (work_s and facts["is_changing"]):
+            if not late and not (work_s and (facts["is_changing"] or "unread" in facts)):
                 return ""
             if any(
                 before.get(source, ()) < min(read.get(source, ()), wanted[source])
                 for source in wanted
             ):
                 deadline_s = system.monotonic() + (admin.TIMEOUT_S if late else work_s)
+            if facts.get("unread"):  # that is no work, and may last
+                deadline_s = min(deadline_s, system.monotonic() + admin.TIMEOUT_S)
             if system.monotonic() > deadline_s:
+                if "unread" in facts:
+                    return f"partition {number}: it {catching_up_text(facts['unread'])}"
                 problem = "its relay does not deliver" if late else "it is still busy"
                 return f"partition {number}: {problem}, see `exchange status`"
             await asyncio.tasks.sleep(pause_s)

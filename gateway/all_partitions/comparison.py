@@ -16,7 +16,7 @@ from replicated_exchange.oms.partitions.common_data import (
 )
 from replicated_exchange.oms.price import format_exactly
 from replicated_exchange.oms.queries import catalog
-from replicated_exchange.oms.state.partitions import Topic, wait_text
+from replicated_exchange.oms.state.partitions import Topic, catching_up_text, wait_text
 
 _FIELDS: Final = {
     Topic.RULES: CommonRules._fields,
@@ -88,6 +88,8 @@ async def _of_readiness(partitions: Partitions) -> list[Difference]:
             differences.append(Difference(number, "partitions", problem))
         if comparing := facts["comparing"]:
             differences.append(Difference(number, "orders", f"it {wait_text(number, comparing)}"))
+        elif unread := facts.get("unread"):
+            differences.append(Difference(number, "orders", f"it {catching_up_text(unread)}"))
     return differences
 
 

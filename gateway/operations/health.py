@@ -13,7 +13,7 @@ from typing import Any, Final, NamedTuple
 from replicated_exchange.cluster.server import bugs
 from replicated_exchange.gateway.relay.problems import relay_problems
 from replicated_exchange.oms.calendar import zone_named
-from replicated_exchange.oms.state.partitions import wait_text
+from replicated_exchange.oms.state.partitions import catching_up_text, wait_text
 
 _NAMES_SHOWN: Final = 5
 _NO_LEADER: Final = "The exchange has no leader"
@@ -96,6 +96,8 @@ def _of_partition(overview: Mapping[str, Any], part: Mapping[str, Any]) -> Itera
     if comparing := part["comparing"]:
         text = f"It {wait_text(part['partition'], comparing)}."
         yield Reason(Level.DOWN, "The partition waits", text)
+    elif unread := part.get("unread"):
+        yield Reason(Level.DOWN, "The partition waits", f"It {catching_up_text(unread)}.")
     for each in relay_problems({name: one for name, one in part["relays"].items() if one}):
         yield Reason(Level.DEGRADED, each.title, f"{each.effect}. {each.remedy}.", is_urgent=False)
 

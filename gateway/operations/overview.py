@@ -302,6 +302,7 @@ class Overview:
             answers = await asyncio.gather(*(part.read() for part in relays.values()))
             found["relays"] = dict(zip(relays, answers, strict=True))
             found["comparing"] = (leader or {}).get("partition", {}).get("comparing", [])
+            found["unread"] = (leader or {}).get("partition", {}).get("unread", [])
         return found | {"state": overall_state(found)}
 
     # --- questions ---

@@ -47,6 +47,7 @@ class Carrier:
         self.source, self._target = numbers
         self._connect, self._own, self._submit, self._counters = connect, own, submit, counters
         self._news = asyncio.Event()
+        self._has_reconnected = False
         self.is_level = False
         """Whether the source has answered, and its last message has been taken."""
         self._level_s = system.monotonic()
@@ -66,15 +67,17 @@ class Carrier:
                 owners=(OF_THE_RELAY,),
                 from_event_seq=0,
             )
+            pause_s = _AGAIN_S
             try:
                 await client.start()
                 await self._follow(client)
             except ClientRefused:
+                pause_s = _LOOK_S
                 self._note(f"it refuses this relay: {client.refusal}")
             finally:
                 self.is_level = False
                 await client.close()
-            await asyncio.tasks.sleep(_LOOK_S)
+            await asyncio.tasks.sleep(pause_s)
 
     def _on_batch(self, batch: EventBatch) -> None:
         if batch.events:
@@ -87,11 +90,13 @@ class Carrier:
         self.problem = problem
 
     async def _follow(self, client: ClusterClient) -> None:
-        position: tuple[int, int] | None = None
+        position: tuple[int, ...] | None = None
         submitted: Any = None  # the last page that had nothing but its head
         pause_s, ready_s = _AGAIN_S, system.monotonic()
         while client.state is not ConnectionState.REFUSED:
             self._news.clear()
+            if self._has_reconnected:  # the cursor after the next page shows whether it was away
+                self._has_reconnected, submitted = False, None
             asked_s = system.monotonic()
             if client.state is ConnectionState.READY:
                 ready_s = asked_s
@@ -123,7 +128,8 @@ class Carrier:
                 self.is_level = TakeMessages(0, "", *page).is_last
                 wait_s = _LOOK_S if self.is_level else _AGAIN_S
                 self._note("")
-            await wait_at_most(self._news, wait_s)
+            if not await wait_at_most(self._news, wait_s):
+                position = None
         raise ClientRefused(client.refusal)
 
     async def _ask(
@@ -148,4 +154,6 @@ class Carrier:
         await self._submit(tuple(command))
 
     def wake(self) -> None:
+        """The connection to the relay's own partition has changed."""
+        self._has_reconnected = True
         self._news.set()

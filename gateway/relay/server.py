@@ -22,7 +22,7 @@ from replicated_exchange.gateway.metrics import GatewayMetrics, Gauge
 from replicated_exchange.gateway.relay.carrier import Carrier, RelayCounters
 from replicated_exchange.oms.commands import Command
 from replicated_exchange.oms.queries import catalog
-from replicated_exchange.oms.state.partitions import wait_text
+from replicated_exchange.oms.state.partitions import catching_up_text, wait_text
 
 _FACTS_S: Final = 1.0
 
@@ -129,6 +129,8 @@ class RelayServer:
         if len(facts["peers"]) < len(self.carriers):
             return "the nodes do not know all partitions: restart them with this exchange.toml"
         comparing = facts["comparing"]
+        if "unread" in facts and not comparing:
+            return f"its partition {catching_up_text(facts['unread'])}"
         return f"its partition {wait_text(facts['number'], comparing)}" if comparing else ""
 
     async def _readyz(self, request: web.Request) -> web.Response:

@@ -50,7 +50,8 @@ class ResumeTrading(NamedTuple):
 
 
 class EndDay(NamedTuple):
-    """Operator command: close every instrument and cancel the day orders."""
+    """Operator command: close every instrument and cancel the day orders. It may end with
+    `ended_ns`, the time at which another partition has taken it. That end happens only once."""
 
     kind: int
 

@@ -36,6 +36,13 @@ class TakeMessages(NamedTuple):
     messages: tuple[tuple[int, int, str, bytes], ...]
 
 
+class CatchUp(NamedTuple):
+    """Match nothing until the outboxes of all other partitions have been read again. The leader
+    gives it after an outage, and an operator if no relay delivers the close of the market."""
+
+    kind: int
+
+
 class KeepCash(NamedTuple):
     """Operator command: this partition fetches `amount` of an account's cash, and does not give it
     to orders in other partitions. 0 ends that."""

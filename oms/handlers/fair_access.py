@@ -34,7 +34,10 @@ release, so that a maker's cancel loses no more time than it must."""
 
 
 def next_release_ns(state: ExchangeState) -> int | None:
-    """The earliest time at which ReleaseOrders has work; None if no order waits."""
+    """The earliest time at which ReleaseOrders has work; None if no order waits, or while
+    a partition catches up."""
+    if state.partitions.returned_ns:
+        return None
     times = (_first(state.listings[symbol]).release_ns for symbol in state.fair_access.waiting)
     return min(times, default=None)
 
@@ -44,6 +47,8 @@ def release_orders(state: ExchangeState, command: Command, serve: Serve) -> list
     if is_new_leader:
         for access in state.fair_access.waiting.values():
             _postpone(access, state.last_time_ns + access.wait_ns)
+    if state.partitions.returned_ns:
+        return []
     return release_until(state, state.last_time_ns, random_number, serve)
 
 

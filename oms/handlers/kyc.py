@@ -26,6 +26,7 @@ from replicated_exchange.oms.refusals import refusal_event
 from replicated_exchange.oms.state.exchange_state import ExchangeState
 from replicated_exchange.oms.state.kyc import ENDED_STATES, FINAL_STATES, KycRecord
 from replicated_exchange.oms.state.kyc_findings import KycFinding
+from replicated_exchange.oms.state.partitions import Canceled
 from replicated_exchange.oms.trading.cancels import continue_cancels
 from replicated_exchange.oms.trading.kill_switch import (
     announce_status,
@@ -189,6 +190,8 @@ def put_record(
         state.note_status(session)
     is_stricter = record.status > before.status
     counts = withdraw_orders(state, sessions, "") if is_stricter else [0] * len(sessions)
+    if is_stricter and sessions and state.partitions.is_home:
+        state.share_cancel(Canceled.ACCOUNT, name)
     facts = name, record.state, delivery_id, sum(counts)
     reported = () if result in (None, record.state) else (result,)
     events: list[Event] = [(int(EventKind.KYC_STATE_SET), "", *facts, *reported)]

@@ -12,6 +12,7 @@ from replicated_exchange.oms.events.codes import DELISTING_REASON
 from replicated_exchange.oms.handlers.accounts import RefusedError
 from replicated_exchange.oms.handlers.routing import end_waits
 from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.partitions import END_DAY
 from replicated_exchange.oms.state.price_protection_rules import NO_PROTECTION, protection_problems
 from replicated_exchange.oms.state.reference_data import (
     Account,
@@ -104,7 +105,7 @@ def _start_phases(turn: StageRun) -> Stages:
     state = turn.state
     if state.work.has(JobKind.END_DAY) or state.work.has(JobKind.START_DAY):
         return turn.wait()
-    phase = state.trading_day.take_due(state.last_time_ns)
+    phase = None if state.partitions.returned_ns else state.trading_day.take_due(state.last_time_ns)
     if phase is None:
         return ()
     time_ns, trading_state = phase
@@ -334,6 +335,8 @@ def schedule_trading_day(state: ExchangeState, command: Command) -> list[Event]:
     day = state.trading_day
     if day.gives_way_to(date):
         state.trading_day = TradingDay(date, phases, date_before=day.last_date, market_hours=hours)
+        if day.date and state.partitions.peers and state.rules.learns_missed_halts:
+            state.trading_day.skip_if_ended(state.partitions.day_ended_ns)
     return []
 
 
@@ -349,9 +352,16 @@ def postpone_phases(state: ExchangeState, command: Command) -> list[Event]:
 
 
 def end_day(state: ExchangeState, command: Command) -> list[Event]:
-    """End the day and drop the rest of its schedule."""
-    (_,) = command
-    return _follow_operator(state, (stage(StageKind.END_DAY_NOW),))
+    """End the day and drop the rest of its schedule. The end that another partition has taken comes
+    both from its operator and from a relay, and the first of them counts."""
+    _, ended_ns = (*command, 0) if len(command) == 1 else command
+    if ended_ns and ended_ns <= state.partitions.day_ended_ns:
+        return []
+    events = _follow_operator(state, (stage(StageKind.END_DAY_NOW),))
+    if ended_ns:
+        state.partitions.actions[END_DAY] = (ended_ns,)
+        state.trading_day.skip_if_ended(ended_ns)
+    return events
 
 
 @stage_of(StageKind.END_DAY_NOW)

@@ -20,6 +20,7 @@ from replicated_exchange.oms.handlers.accounts import (
 from replicated_exchange.oms.handlers.users import firm_in, revoke_user
 from replicated_exchange.oms.state.exchange_state import ExchangeState
 from replicated_exchange.oms.state.order_state import SpecialOrder
+from replicated_exchange.oms.state.partitions import Canceled
 from replicated_exchange.oms.state.sessions import Session
 from replicated_exchange.oms.state.users import web_session
 from replicated_exchange.oms.trading.cancels import continue_cancels
@@ -60,6 +61,8 @@ def remove_sessions(state: ExchangeState, command: Command) -> list[Event]:
         if session.is_open:
             ends.append((int(EventKind.SESSION_CLOSED), session.name, session.gateway_id, count))
         session.remove()
+        if state.partitions.is_home:
+            state.share_cancel(Canceled.SESSION, session.name)
     state.choose_warned_sessions(sessions)
     return continue_cancels(state) + ends
 
@@ -130,6 +133,8 @@ def carry_out_move(state: ExchangeState, name: str, firm: str) -> list[Event]:
     for symbol, status, _ in state.statuses.rows_of(int(Scope.FIRM), firm):
         party = Party(int(Scope.FIRM), firm, symbol)
         events += announce_status(state, party, status, sessions)[1:]
+        if status == Status.HALTED and not symbol and state.partitions.is_home:
+            state.share_cancel(Canceled.ACCOUNT, name)
     for party, status in kept.items():
         events += raise_status(state, party, status)
     if old_firm not in state.accounts_of:

@@ -253,7 +253,11 @@ def refused(
 
 
 def book_or_wait(state: ExchangeState, child: Child) -> list[Event]:
-    """Book a child's fills and its end, now or when its instrument is free."""
+    """Book a child's fills and its end, now or when its instrument is free. Returned shares
+    trade here, so they wait while a partition catches up."""
+    if state.partitions.returned_ns:
+        state.routing.due[child.child_id] = None
+        return []
     if not state.listings[child.symbol].is_busy:
         return _book(state, child)
     state.routing.due[child.child_id] = None

@@ -40,6 +40,7 @@ _HALTS: Final[dict[int, str]] = {
 _STOPS: Final = (*_HALTS, TradingState.CLOSED)
 _STATE_CHANGES: Final = (CommandKind.SET_TRADING_STATE, CommandKind.RESUME_TRADING)
 _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
+_CLOCKS_APART_NS: Final = 10 * 10**9
 _UNPROTECTED: Final = (0, 0, 0)
 
 
@@ -95,6 +96,15 @@ def _stop_overtakes(command: Command, waiting: Command) -> bool:
     if trading_state not in _STOPS or waiting[0] not in _STATE_CHANGES:
         return False
     return not symbol or waiting[1] in ("", symbol)
+
+
+def _check_end(state: ExchangeState, command: Command) -> None:
+    """A time in the future would hide the ends of later days."""
+    latest_ns = state.last_time_ns + _CLOCKS_APART_NS if state.partitions.peers else 0
+    if not all(0 <= ended_ns <= latest_ns for ended_ns in command[1:]):
+        raise RefusedError(
+            "no other partition can have ended its day at that time: compare their clocks"
+        )
 
 
 def _check_postponement(state: ExchangeState, command: Command) -> None:
@@ -171,9 +181,10 @@ COMMANDS: Final = (
     OperatorCommand(
         kind=CommandKind.END_DAY,
         handler=market.end_day,
-        text=lambda: "market end-day",
+        text=lambda ended_ns=0: "market end-day",
         alone=False,
         audience=Audience.ALL_ROLES,
+        check=_check_end,
         is_idempotent=True,
     ),
     OperatorCommand(

@@ -12,7 +12,7 @@ from replicated_exchange.oms.commands import Command, CommandKind
 from replicated_exchange.oms.events import Event
 from replicated_exchange.oms.handlers.accounts import RefusedError
 from replicated_exchange.oms.operators.accounts import account_of
-from replicated_exchange.oms.operators.declaration import OperatorCommand
+from replicated_exchange.oms.operators.declaration import OperatorCommand, Sender
 from replicated_exchange.oms.operators.settings import Field, Setting, never_safer, settings_at
 from replicated_exchange.oms.price import format_exactly, money_text
 from replicated_exchange.oms.state.exchange_state import ExchangeState
@@ -59,13 +59,21 @@ def _keep_cash(state: ExchangeState, command: Command) -> list[Event]:
     return []
 
 
+def _catch_up(state: ExchangeState, command: Command) -> list[Event]:
+    partitions = state.partitions
+    partitions.returned_ns, partitions.unread = state.last_time_ns, dict.fromkeys(partitions.peers)
+    state.note_partitions()
+    return []
+
+
 def _check_release(state: ExchangeState, command: Command) -> None:
     _check_partitioned(state)
-    if not state.partitions.comparing:
+    if not (state.partitions.comparing or state.partitions.unread):
         raise RefusedError(f"partition {state.partitions.number} takes orders already")
 
 
 def _release(state: ExchangeState, command: Command) -> list[Event]:
+    state.partitions.unread.clear()
     return lost_history.release(state)
 
 
@@ -96,6 +104,16 @@ def _shares_text(weights: Sequence[int] | int) -> str:
 
 
 COMMANDS: Final = (
+    OperatorCommand(
+        kind=CommandKind.CATCH_UP,
+        handler=_catch_up,
+        text=lambda: "market close (no matching until a relay has brought it)",
+        alone=True,
+        audience=Audience.ALL_ROLES,
+        senders=Sender.VERBS | Sender.PAGE | Sender.LEADER,
+        check=lambda state, command: _check_partitioned(state),
+        is_idempotent=True,
+    ),
     OperatorCommand(
         kind=CommandKind.SET_LIMIT_SHARES,
         handler=_set_shares,

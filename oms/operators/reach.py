@@ -7,7 +7,7 @@ from enum import StrEnum
 from typing import Any, Final
 
 from replicated_exchange.oms import commands as c
-from replicated_exchange.oms.accounts.limits import Scope
+from replicated_exchange.oms.accounts.limits import Scope, Status
 from replicated_exchange.oms.accounts.statuses import Party
 from replicated_exchange.oms.commands import HOME, Command, CommandKind, ExecutedSide
 from replicated_exchange.oms.events import Event, EventKind, TradingState
@@ -15,7 +15,15 @@ from replicated_exchange.oms.handlers.accounts import RefusedError
 from replicated_exchange.oms.operators.confirmations import CONFIRMING
 from replicated_exchange.oms.state.customers_idle import if_awake
 from replicated_exchange.oms.state.exchange_state import ExchangeState
-from replicated_exchange.oms.state.partitions import GIVEN, MARKET, Topic, halt_name
+from replicated_exchange.oms.state.partitions import (
+    END_DAY,
+    GIVEN,
+    MARKET,
+    Canceled,
+    Topic,
+    catching_up_text,
+    halt_name,
+)
 from replicated_exchange.oms.trading.partition_cash import book_unbooked
 
 RESUMED: Final = 0
@@ -25,6 +33,7 @@ LEVELS: Final[dict[int, int]] = {int(each): 1 + each for each in TradingState} |
 }
 """The level of each trading state in the halt MARKET."""
 HALT_LEVEL: Final = LEVELS[TradingState.HALTED]
+EMERGENCY_LEVEL: Final = LEVELS[TradingState.EMERGENCY_CLOSED]
 
 
 class Reach(StrEnum):
@@ -37,7 +46,8 @@ class Reach(StrEnum):
     HOME = "home"
     """At home, which alone has its subject."""
     COMMON = "common"
-    """At home. The others follow its effect, and cannot refuse."""
+    """At home. The others follow its effect, and cannot refuse. Any partition takes the end of a
+    day."""
     HALT = "halt"
     """Anywhere, if it makes a status stricter or halts the market. The others follow. Only home
     ends a halt."""
@@ -49,7 +59,7 @@ _KINDS: Final[dict[Reach, str]] = {
         ADJUST_POSITIONS LOCATE_SHARES ANNOUNCE_DIVIDEND LEND_SHARES BUY_IN SELL_OUT
         COLLECT_PENALTIES NOTE_CLEARING APPLY_CORPORATE_ACTION EXERCISE_RIGHTS SPLIT_SHARES
         CONVERT_SHARES BUST_TRADE BUST_TRADES CORRECT_DIVIDEND WITHDRAW_ANNOUNCEMENT
-        SET_ACCESS_RULES PROVOKE SET_MARGIN_RATES SET_MARK CHANGE_NODES CHANGE_INSTRUMENTS
+        SET_ACCESS_RULES PROVOKE SET_MARGIN_RATES SET_MARK CHANGE_NODES CHANGE_INSTRUMENTS CATCH_UP
         SET_SECURITIES RESOLVE_CHILD CORRECT_FILL NOTE_SURVEILLANCE WORK_CASE REVERSE_BOOKING
         APPROVE_CHANGE KEEP_CASH RELEASE_PARTITION END_QUARANTINE BOOK_AGAIN
     """,
@@ -89,6 +99,11 @@ _TABLES: Final[dict[int, dict[int, int]]] = {
 """By kind: the fields that are tables about instruments, each with the column of the symbol."""
 _PARTLY_COMMON: Final = (CommandKind.SET_CLEARING_RULES, CommandKind.ADD_REFERENCE_DATA)
 _ACTIONS: Final = (CommandKind.END_DAY, CommandKind.POSTPONE_PHASES, CommandKind.SETTLE)
+_CHANGES_OF_STATE: Final = (
+    CommandKind.SET_TRADING_STATE,
+    CommandKind.RESUME_TRADING,
+    CommandKind.END_DAY,
+)
 _STATUSES: Final = (CommandKind.SET_STATUS, CommandKind.SET_STATUS_AS_FIRM)
 
 
@@ -143,6 +158,12 @@ def is_followed(command: Command) -> bool:
 def may_be_halt(command: Command) -> bool:
     """Whether a command with the reach HALT is one, unless it lowers a status."""
     return bool(command[4]) if command[0] in _STATUSES else market_level(command) >= HALT_LEVEL
+
+
+def closes_market(command: Command) -> bool:
+    """Whether a command closes all instruments, or ends the day."""
+    close = CommandKind.SET_TRADING_STATE, "", TradingState.CLOSED
+    return command[0] == CommandKind.END_DAY or tuple(command[:3]) == close
 
 
 def divided(command: Command, partition_of: Callable[[str], int], count: int) -> dict[int, Command]:
@@ -205,7 +226,10 @@ def check_reach(state: ExchangeState, command: Command) -> None:
                 f"{partitions.number}: one command concerns only instruments of one partition, and "
                 "an instrument cannot move"
             )
-    if partitions.is_home or reach in (Reach.LOCAL, Reach.EACH):
+    if partitions.unread and command[0] in _CHANGES_OF_STATE and not may_be_halt(command):
+        raise RefusedError(f"partition {partitions.number} {catching_up_text(partitions.unread)}")
+    ends_day = command[0] == CommandKind.END_DAY and state.rules.learns_missed_halts
+    if partitions.is_home or reach in (Reach.LOCAL, Reach.EACH) or ends_day:
         return
     if reach != Reach.HALT or not _is_halt(state, command):
         raise RefusedError(
@@ -223,13 +247,20 @@ def pass_on(
     partitions, reach, now_ns = state.partitions, reach_of(command), state.last_time_ns
     if command[0] in _STATUSES and reach == Reach.HALT:
         by_firm = command[0] != CommandKind.SET_STATUS
-        partitions.note_halt(halt_name(command[1], command[2], by_firm), command[4], now_ns)
+        cancels = command[4] == Status.HALTED and state.rules.learns_missed_halts
+        name = halt_name(command[1], command[2], by_firm)
+        partitions.note_halt(name, command[4], now_ns, cancels=cancels)
     elif reach == Reach.HALT and state.operator:
-        partitions.note_halt(MARKET, market_level(command), now_ns)
+        cancels = market_level(command) == EMERGENCY_LEVEL and state.rules.learns_missed_halts
+        partitions.note_halt(MARKET, market_level(command), now_ns, cancels=cancels)
         if partitions.is_home:
             partitions.halts[MARKET][GIVEN] = given_ns or now_ns, RESUMED
     elif command[0] == CommandKind.SET_TRADING_STATE and market_level(command) >= HALT_LEVEL:
         partitions.halted_ns.update(dict.fromkeys(symbols_in(command), now_ns))
+    elif command[0] == CommandKind.END_DAY and state.rules.learns_missed_halts:
+        if state.operator and not any(command[1:]):
+            partitions.actions[END_DAY] = (max(now_ns, partitions.day_ended_ns + 1),)
+            partitions.post(Topic.ACTION, END_DAY)
     elif command[0] in _ACTIONS and state.operator:
         dates = [each[2] for each in events if each[0] == EventKind.SETTLEMENT_ORDERED]
         name = CommandKind(command[0]).name
@@ -249,7 +280,8 @@ def share_members(state: ExchangeState, *values: Any) -> list[Event]:
     """Post each account, firm and user that is named anywhere in these commands and events. One too
     many costs a message without effect, and no command can forget one."""
     partitions, events = state.partitions, list[Event]()
-    for name in dict.fromkeys(_texts_in(values)) if partitions.peers else ():
+    names = dict.fromkeys(_texts_in(values) if partitions.peers else ())
+    for name in names:
         session = if_awake(state.sessions, name)
         for account in (name, *([session.account.account] if session else ())):
             if account in state.accounts:
@@ -259,6 +291,10 @@ def share_members(state: ExchangeState, *values: Any) -> list[Event]:
             partitions.share(Topic.FIRM, name)
         if state.users.get(name) is not None:
             partitions.share(Topic.USER, name)
+    # A cause that still holds goes first, and cancels the orders with its own events.
+    for name in (f"{orders} {owner}" for owner in names for orders in Canceled):
+        if partitions.canceled_ns.get(name, -1) >= state.last_time_ns:
+            partitions.share(Topic.CANCEL, name)
     return events
 
 

@@ -2,6 +2,7 @@
 
 Each partition keeps the latest halt that each other has set for a party, and obeys the strictest.
 Home ends the halts that it knows, so a reinstatement that arrives late cannot lift a newer halt.
+A message has only the latest level, so the time of the latest cancel of all orders travels with it.
 """
 
 from __future__ import annotations
@@ -13,19 +14,31 @@ from typing import Final, TypeAlias, cast
 from replicated_exchange.oms.accounts.limits import Scope, Status
 from replicated_exchange.oms.accounts.statuses import Party
 from replicated_exchange.oms.commands import HOME, Command, CommandKind
-from replicated_exchange.oms.events import Event, TradingState
+from replicated_exchange.oms.events import CancelReason, Event, TradingState
 from replicated_exchange.oms.handlers.accounts import RefusedError
 from replicated_exchange.oms.operators.market import state_change
-from replicated_exchange.oms.operators.reach import HALT_LEVEL, LEVELS, party_of
+from replicated_exchange.oms.operators.reach import EMERGENCY_LEVEL, HALT_LEVEL, LEVELS, party_of
 from replicated_exchange.oms.operators.turns import follow
 from replicated_exchange.oms.partitions.topics import Messages, Number
 from replicated_exchange.oms.state.exchange_state import ExchangeState
-from replicated_exchange.oms.state.partitions import GIVEN, MARKET, Topic
+from replicated_exchange.oms.state.partitions import (
+    CANCELED,
+    END_DAY,
+    GIVEN,
+    MARKET,
+    Canceled,
+    Topic,
+)
 from replicated_exchange.oms.trading import lost_history
-from replicated_exchange.oms.trading.kill_switch import put_status
+from replicated_exchange.oms.trading.cancels import cancel_for_everybody, continue_cancels
+from replicated_exchange.oms.trading.kill_switch import put_status, sessions_of, withdraw_orders
+from replicated_exchange.oms.trading.margin_calls import cancel_adding_orders
+from replicated_exchange.oms.trading.work import NotNow
 
 _STATES: Final = {level: TradingState(state) for state, level in LEVELS.items()}
 _DAY_NS: Final = 86_400 * 10**9
+_FIELDS: Final = {"POSTPONE_PHASES": 4, END_DAY: 1, "SETTLE": 2}
+"""The actions in the order of a day, each with the length of its command."""
 
 _Halts: TypeAlias = tuple[tuple[Number, Number, Number], ...]
 """(partition, time, level)."""
@@ -49,6 +62,12 @@ def _take_halts(state: ExchangeState, source: int, name: str, theirs: _Halts) ->
     if halts == before:
         return
     level = max(level for _, level in halts.values())
+    if halts.get(CANCELED) != before.get(CANCELED) and state.rules.learns_missed_halts:
+        yield from _cancel_for_ended_halt(state, name, level)
+        partitions.halts[name] = before | {CANCELED: halts[CANCELED]}
+    if name == MARKET and level < HALT_LEVEL and _must_defer(state):
+        partitions.deferred[name, source] = theirs
+        return
     home_ns = halts[HOME][0] if halts.get(HOME) != before.get(HOME) else 0
     is_new = any(halt[1] == level and halt != before.get(number) for number, halt in halts.items())
     if name != MARKET:
@@ -57,6 +76,20 @@ def _take_halts(state: ExchangeState, source: int, name: str, theirs: _Halts) ->
         yield from _follow_market(state, level, home_ns, halts.get(GIVEN, (home_ns,))[0])
     partitions.halts[name] = halts
     partitions.post(Topic.STOP, name)  # to its source too, which a restore may take back
+
+
+def _cancel_for_ended_halt(state: ExchangeState, name: str, level: int) -> list[Event]:
+    """A halt that still holds cancels by itself. A partition that had it in time has no orders."""
+    if name != MARKET:
+        return [] if level == Status.HALTED else _cancel_orders_of(state, party_of(name)[0])
+    if level == EMERGENCY_LEVEL or not any(each.open_orders for each in state.sessions.values()):
+        return []
+    return cancel_for_everybody(state, CancelReason.EMERGENCY_CLOSED, "")
+
+
+def _cancel_orders_of(state: ExchangeState, party: Party) -> list[Event]:
+    counts = withdraw_orders(state, sessions_of(state, party), "")
+    return continue_cancels(state) if any(counts) else []
 
 
 def _follow_status(state: ExchangeState, name: str, level: int, *, may_lift: bool) -> list[Event]:
@@ -85,14 +118,15 @@ def _follow_market(state: ExchangeState, level: int, home_ns: int, given_ns: int
         is_known = all(each.is_held and each.held and each.held[0] == wanted for each in listings)
         return [] if is_known else follow(state, state_change("", wanted))
     was_halted = state.partitions.level_of(MARKET) >= HALT_LEVEL
-    if _is_of_an_earlier_day(state, home_ns):
+    is_over = home_ns < state.partitions.day_ended_ns and state.rules.learns_missed_halts
+    if is_over or _is_of_an_earlier_day(state, home_ns):
         if not was_halted:
             return []
         wanted = None
     lost_history.resume(state, "", wanted, given_ns)
     halted_ns = state.partitions.halted_ns
     others = [e for e in listings if not (e.is_held and halted_ns.get(e.symbol, 0) > given_ns)]
-    if len(others) == len(listings):
+    if len(others) == len(listings) and not is_over:
         return follow(state, state_change("", wanted))
     # Operators have halted the rest later. An opening of all instruments leaves them halted.
     if wanted is None or was_halted:
@@ -101,7 +135,8 @@ def _follow_market(state: ExchangeState, level: int, home_ns: int, given_ns: int
     day = state.trading_day
     if wanted is None:
         wanted = TradingState(day.phase) if day.phase is not None else TradingState.TRADING
-        wanted = TradingState.CLOSED if day.phase is None and day.is_scheduled else wanted
+        is_closed = day.phase is None and (day.is_scheduled or is_over)
+        wanted = TradingState.CLOSED if is_closed else wanted
     if wanted == TradingState.CLOSED:  # it would replace their halts
         return []
     return follow(state, state_change("", wanted)) if others else []
@@ -117,14 +152,74 @@ def _read_action(state: ExchangeState, target: int, name: str) -> _Action:
 
 def _take_action(state: ExchangeState, source: int, name: str, action: _Action) -> Iterator[Event]:
     actions, time_ns = state.partitions.actions, action[0]
-    count = {"END_DAY": 1, "SETTLE": 2, "POSTPONE_PHASES": 4}.get(name)
-    if count is None or time_ns <= actions.get(name, (0,))[0]:
+    count, ends_day = _FIELDS.get(name), name == END_DAY and state.rules.learns_missed_halts
+    if count is None or time_ns <= actions.get(name, (0,))[0] or not (source == HOME or ends_day):
+        return
+    if _must_defer(state):
+        state.partitions.deferred[name, source] = action
         return
     command: Command = int(CommandKind[name]), *action[1:count]
-    if name == "SETTLE" or not _is_of_an_earlier_day(state, time_ns):
+    if ends_day:
+        yield from _follow_end_of_day(state, time_ns)
+    elif name == "SETTLE" or not _is_of_an_earlier_day(state, time_ns):
         with suppress(RefusedError):  # such as a run that this partition has made by itself
             yield from follow(state, command)
     actions[name] = action[:count]
+
+
+def _follow_end_of_day(state: ExchangeState, ended_ns: int) -> Iterator[Event]:
+    """A day that the schedule has started since goes on. One that an operator has opened since
+    starts again: that opening has come first, by way of a third partition."""
+    partitions, day = state.partitions, state.trading_day
+    if ended_ns < partitions.founded_ns or (day.begun and ended_ns < day.phases[0][0]):
+        return
+    yield from follow(state, (int(CommandKind.END_DAY), ended_ns), is_checked=False)
+    halts = partitions.halts.get(MARKET, {})
+    home_ns, level = halts.get(HOME, (0, 0))[0], partitions.level_of(MARKET)
+    if home_ns > ended_ns and level < HALT_LEVEL:
+        yield from _follow_market(state, level, home_ns, halts.get(GIVEN, (home_ns,))[0])
+
+
+# --- what a partition that catches up follows last ------------------------------------------------
+
+
+def _must_defer(state: ExchangeState) -> bool:
+    return bool(state.partitions.unread or state.partitions.deferred)
+
+
+def follow_deferred(state: ExchangeState) -> Iterator[Event]:
+    """Follow the actions, and then the state of the market, as far as long work allows."""
+    partitions, order = state.partitions, [*_FIELDS, MARKET]
+    left, partitions.deferred = partitions.deferred, {}
+    with suppress(NotNow):
+        for name, source in sorted(left, key=lambda key: (order.index(key[0]), key[1])):
+            take = _take_halts if name == MARKET else _take_action
+            with suppress(RefusedError):
+                yield from take(state, source, name, left[name, source])
+            del left[name, source]
+    partitions.deferred = left
+
+
+# --- the cancels of KYC states, of removed sessions and of calls ----------------------------------
+
+
+def _read_cancel(state: ExchangeState, target: int, name: str) -> int:
+    return state.partitions.canceled_ns[name]
+
+
+def _take_cancel(state: ExchangeState, source: int, name: str, time_ns: int) -> list[Event]:
+    """The cause has canceled the orders already, unless it has ended meanwhile. A call that has
+    ended leaves the orders of a partition that has traded on, because most of them are newer."""
+    partitions, (orders, owner) = state.partitions, name.split(" ", 1)
+    known_ns = partitions.canceled_ns.get(name, 0)
+    if time_ns <= known_ns or not state.rules.learns_missed_halts:
+        return []
+    scope = Scope.SESSION if Canceled(orders) == Canceled.SESSION else Scope.ACCOUNT
+    partitions.canceled_ns[name] = time_ns
+    if orders != Canceled.ADDING:
+        return _cancel_orders_of(state, Party(int(scope), owner, ""))
+    account = state.ledger.accounts.get(owner) if state.ledger and partitions.returned_ns else None
+    return [] if account is None else cancel_adding_orders(state, account)
 
 
 # --- the partition of each instrument -------------------------------------------------------------
@@ -143,5 +238,6 @@ def _take_listing(state: ExchangeState, source: int, symbol: str, _: None) -> li
 
 
 HALTS: Final = Messages(Topic.STOP, _Halts, _read_halts, _take_halts)
-ACTIONS: Final = Messages(Topic.ACTION, _Action, _read_action, _take_action, is_of_home=True)
+ACTIONS: Final = Messages(Topic.ACTION, _Action, _read_action, _take_action)
+CANCELS: Final = Messages(Topic.CANCEL, Number, _read_cancel, _take_cancel)
 LISTINGS: Final = Messages(Topic.LISTING, None, lambda state, target, name: None, _take_listing)

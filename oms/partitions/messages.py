@@ -14,7 +14,7 @@ from replicated_exchange.oms.handlers.accounts import RefusedError
 from replicated_exchange.oms.operators.reach import LEVELS, note_present_halts
 from replicated_exchange.oms.partitions.cash import CASH
 from replicated_exchange.oms.partitions.common_data import COMMON, common_names
-from replicated_exchange.oms.partitions.halts import ACTIONS, HALTS, LISTINGS
+from replicated_exchange.oms.partitions.halts import ACTIONS, CANCELS, HALTS, LISTINGS
 from replicated_exchange.oms.partitions.indices import INDICES
 from replicated_exchange.oms.partitions.summaries import SUMMARIES, greet
 from replicated_exchange.oms.partitions.topics import Messages
@@ -41,7 +41,18 @@ _LOSS: Final = Messages(
 )
 TOPICS: Final[dict[int, Messages[Any]]] = {
     int(each.topic): each
-    for each in (CASH, HALTS, LISTINGS, ACTIONS, _EARLIER, _LOSS, *COMMON, *SUMMARIES, *INDICES)
+    for each in (
+        CASH,
+        HALTS,
+        CANCELS,
+        LISTINGS,
+        ACTIONS,
+        _EARLIER,
+        _LOSS,
+        *COMMON,
+        *SUMMARIES,
+        *INDICES,
+    )
 }
 MESSAGES_TOGETHER: Final = 100
 _PAGE_BYTES: Final = 1 << 18
@@ -92,15 +103,23 @@ def _note_first_halts(state: ExchangeState, is_new: bool) -> None:
             state.partitions.note_halt(MARKET, LEVELS[halt], state.last_time_ns)
 
 
-def cursor_in(state: ExchangeState, session: str, source: int) -> tuple[int, int] | None:
+def cursor_in(state: ExchangeState, session: str, source: int) -> tuple[int, ...] | None:
     """A query: the history and the version up to which this partition has read the source's outbox.
-    None while it does not know that partition."""
-    peer = state.partitions.peers.get(source)
-    return None if peer is None else (peer.since_ns, peer.taken)
+    While it catches up with the source, the time of its return follows. None while it does not know
+    that partition."""
+    partitions, peer = state.partitions, state.partitions.peers.get(source)
+    returned = (partitions.returned_ns,) if source in partitions.unread else ()
+    return None if peer is None else (peer.since_ns, peer.taken, *returned)
+
+
+def _read_since(returned_ns: int) -> tuple[int, int, str, bytes]:
+    """The last message of a page that was asked for after this return. A relay may still hold an
+    older page, which was the last one before the outage."""
+    return 0, int(Topic.READ_SINCE), str(returned_ns), b""
 
 
 def messages_page(
-    state: ExchangeState, session: str, target: int, since_ns: int, after: int
+    state: ExchangeState, session: str, target: int, since_ns: int, after: int, *returned_ns: int
 ) -> tuple[Any, ...] | None:
     """A query: the fields of the next TakeMessages from `source` on, for a target at this cursor.
     None while this partition does not know the target."""
@@ -118,6 +137,8 @@ def messages_page(
         messages.append((version, topic, name, value := TOPICS[topic].packed(state, target, name)))
         size += len(value)
     is_last = (messages[-1][0] if messages else after) >= peer.last_version
+    if is_last and returned_ns:
+        messages.append(_read_since(returned_ns[0]))
     head = partitions.number, partitions.since_ns, peer.since_ns, after
     return *head, is_last and not _is_founding(state), tuple(messages)
 
@@ -151,6 +172,8 @@ def take_messages(state: ExchangeState, command: Command) -> list[Event]:
             if state.work.recent >= room or not _take(state, source, topic, name, value, events):
                 return events
             peer.taken = version
+    if messages and tuple(messages[-1]) == _read_since(partitions.returned_ns):
+        partitions.unread.pop(source, None)
     if is_last and known_since_ns == partitions.since_ns:
         events += note_compared(state, source)
     return events

@@ -9,7 +9,13 @@ from typing import TYPE_CHECKING, Final
 from replicated_exchange.oms.partitions.common_data import common_names
 from replicated_exchange.oms.partitions.messages import TOPICS
 from replicated_exchange.oms.state.exchange_state import ExchangeState
-from replicated_exchange.oms.state.partitions import Link, Purpose, Topic, wait_text
+from replicated_exchange.oms.state.partitions import (
+    Link,
+    Purpose,
+    Topic,
+    catching_up_text,
+    wait_text,
+)
 from replicated_exchange.oms.trading.dates import due_run, wait_of_runs
 from replicated_exchange.oms.trading.market_changes import market_is_changing
 
@@ -29,7 +35,7 @@ def partition_facts(state: ExchangeState) -> answers.Partition:
         {"number": number, "posted": peer.last_version, "read": (peer.since_ns, peer.taken)}
         for number, peer in partitions.peers.items()
     ]
-    return {
+    facts: answers.Partition = {
         "number": partitions.number,
         "since_ns": partitions.since_ns,
         "comparing": list(partitions.comparing),
@@ -38,6 +44,11 @@ def partition_facts(state: ExchangeState) -> answers.Partition:
         or bool(state.cancels.waiting)
         or _prepares_run(state),
     }
+    if state.rules.learns_missed_halts:
+        facts["day_ended_ns"] = partitions.day_ended_ns
+    if partitions.returned_ns:
+        facts["unread"] = list(partitions.unread)
+    return facts
 
 
 def _prepares_run(state: ExchangeState) -> bool:
@@ -57,6 +68,8 @@ def _waits_by_silence(state: ExchangeState) -> Iterator[str]:
 
 def partition_warnings(state: ExchangeState) -> list[str]:
     number, comparing = state.partitions.number, state.partitions.comparing
+    if state.partitions.returned_ns and not comparing:
+        return [f"partition {number} {catching_up_text(state.partitions.unread)}"]
     waits = [f"{each}: see `exchange partitions check`" for each in _waits_by_silence(state)]
     return [f"partition {number} {wait_text(number, comparing)}"] if comparing else waits
 
@@ -64,8 +77,8 @@ def partition_warnings(state: ExchangeState) -> list[str]:
 def partition_metrics(state: ExchangeState) -> list[tuple[str, str, str, int]]:
     """(name, help, type, value) of each; none on an exchange with one partition."""
     partitions = state.partitions
-    about = "Partitions with which this one must compare its cash before it takes orders"
-    row = "uncompared_partitions", about, "gauge", len(partitions.comparing)
+    about = "Partitions whose cash or halts this one must read before it takes orders"
+    row = "uncompared_partitions", about, "gauge", len(partitions.comparing | partitions.unread)
     return [row] if partitions.peers else []
 
 

@@ -22,7 +22,7 @@ from replicated_exchange.oms.state.partition_summaries import (
     Trip,
     Turnover,
 )
-from replicated_exchange.oms.state.partitions import Topic
+from replicated_exchange.oms.state.partitions import END_DAY, Topic
 from replicated_exchange.oms.state.price_protection_rules import SECOND_NS
 from replicated_exchange.oms.state.work import JobKind
 from replicated_exchange.oms.trading.market_change_stages import StageKind, stage, submit
@@ -36,7 +36,7 @@ from replicated_exchange.oms.trading.partition_limit_shares import (
     use_weights,
 )
 from replicated_exchange.oms.trading.partition_limits import limited_parties, read_sums
-from replicated_exchange.oms.trading.partition_trading_day import END_DAY, common_day
+from replicated_exchange.oms.trading.partition_trading_day import common_day
 from replicated_exchange.oms.trading.partition_turnover import turnover_of
 from replicated_exchange.oms.trading.price_protection import BREAKER_HALTS, breaker_levels
 
@@ -89,9 +89,10 @@ def breaker_warnings(state: ExchangeState, now_ns: int) -> list[str]:
 
 def _follow_day(state: ExchangeState, day: Day) -> None:
     """A restore of home may have lost the end of a day that the others have followed."""
-    actions = state.partitions.actions
-    if state.partitions.is_home and len(day) == 2 and day[1] > actions.get(END_DAY, (0,))[0]:
-        actions[END_DAY] = (day[1],)
+    partitions = state.partitions
+    is_later = len(day) == 2 and day[1] > partitions.day_ended_ns
+    if partitions.is_home and is_later and not partitions.returned_ns:
+        partitions.actions[END_DAY] = (day[1],)
 
 
 # --- limits ---------------------------------------------------------------------------------------

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final
 
 from replicated_exchange.oms.operators.changes import detail_lines
 from replicated_exchange.oms.operators.declaration import UNITS_OF_A_LOOK
-from replicated_exchange.oms.operators.reach import is_followed
+from replicated_exchange.oms.operators.reach import closes_market, is_followed
 from replicated_exchange.oms.operators.table import DECLARED, audience_of, command_text
 from replicated_exchange.oms.state.approvals import LIFETIME_NS, Proposal
 from replicated_exchange.oms.state.exchange_state import ExchangeState
@@ -40,6 +40,7 @@ def one_proposal(state: ExchangeState, number: int) -> answers.Proposal | None:
     facts = _facts(number, proposal, list(_lines(state, proposal)))
     if state.partitions.peers:
         facts["is_followed"] = is_followed(proposal.command)
+        facts["closes_market"] = closes_market(proposal.command)
     return facts
 
 

@@ -151,8 +151,10 @@ PARTITION: Query[answers.Partition] = Query("partition", Where.CHOSEN)
 PLACED: Query[answers.Placed, int] = Query("placed", Where.CHOSEN)
 USED_IDS: Query[tuple[Sequence[str], int], str, int] = Query("used_ids", Where.CHOSEN)
 USE_OF_IDS: Query[int, str, int, *Names] = Query("use_of_ids", Where.CHOSEN)
-MESSAGES: Query[Fields | None, str, int, int, int] = Query("messages", Where.CHOSEN)
-MESSAGES_READ: Query[tuple[int, int] | None, str, int] = Query("messages_read", Where.CHOSEN)
+MESSAGES: Query[Fields | None, str, int, int, int, *tuple[int, ...]] = Query(
+    "messages", Where.CHOSEN
+)
+MESSAGES_READ: Query[tuple[int, ...] | None, str, int] = Query("messages_read", Where.CHOSEN)
 COMMON: Query[answers.Common, int, int] = Query("common", Where.CHOSEN)
 MOVED: Query[answers.Moved, int, int] = Query("moved", Where.CHOSEN)
 PART: Query[answers.SubAccount, str] = Query("part", Where.CHOSEN)

@@ -77,7 +77,7 @@ from replicated_exchange.oms.state.order_amounts import OrderAmounts
 from replicated_exchange.oms.state.order_set import OrderSet
 from replicated_exchange.oms.state.order_state import Order, SpecialOrder
 from replicated_exchange.oms.state.partition_summaries import Summaries
-from replicated_exchange.oms.state.partitions import Partitions, Topic
+from replicated_exchange.oms.state.partitions import Canceled, Partitions, Topic
 from replicated_exchange.oms.state.payments import Payments
 from replicated_exchange.oms.state.price_protection import PriceProtection, Row
 from replicated_exchange.oms.state.price_protection_rules import NO_PROTECTION, ProtectionRules
@@ -453,6 +453,15 @@ class ExchangeState:
             del comparing[other]
             if not comparing:
                 self.note_partitions()
+
+    def share_cancel(self, orders: Canceled, owner: str) -> None:
+        """Have the other partitions cancel these orders too, even if the cause has ended by the
+        time that they read of it."""
+        partitions, name = self.partitions, f"{orders} {owner}"
+        if partitions.peers and self.rules.learns_missed_halts:
+            earlier_ns = partitions.canceled_ns.get(name, 0)
+            partitions.canceled_ns[name] = max(self.last_time_ns, earlier_ns + 1)
+            partitions.post(Topic.CANCEL, name)
 
     def grant(self, name: str, role: str, sessions: tuple[str, ...]) -> None:
         """Give a certificate the role that it has at home. The cluster keeps the roles, if there is

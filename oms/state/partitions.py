@@ -5,7 +5,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import astuple, dataclass, field
-from enum import IntEnum
+from enum import IntEnum, StrEnum
 from typing import Any, Final, NamedTuple, TypeAlias
 
 from sortedcontainers import SortedDict
@@ -19,6 +19,10 @@ MARKET: Final = "market"
 """Among the names of halts: the trading state of all instruments."""
 GIVEN: Final = PARTITIONS_MAX
 """In place of a partition in the halts of MARKET: when an operator gave home's latest command."""
+CANCELED: Final = PARTITIONS_MAX + 1
+"""In place of a partition in any halts: the time of the latest one that has canceled all orders."""
+END_DAY: Final = "END_DAY"
+"""Among the names of actions."""
 _SECOND_NS: Final = 10**9
 _CASH_LINE: Final = "cash "
 
@@ -36,6 +40,8 @@ class Topic(IntEnum):
     USER = 8
     ROLE = 9
     EARLIER_HISTORY = 10
+    CANCEL = 11
+    READ_SINCE = 12  # in no outbox: it ends the last page for a partition that catches up
     SHARES = 20
     TOTALS = 21
     BREAKERS = 22
@@ -45,6 +51,14 @@ class Topic(IntEnum):
     PAYMENT = 26
     TURNOVER = 27
     LOSS = 40
+
+
+class Canceled(StrEnum):
+    """The orders that a message of Topic.CANCEL concerns. Its name continues with their owner."""
+
+    ACCOUNT = "account"
+    SESSION = "session"
+    ADDING = "adding"  # those of an account that add to a position
 
 
 class Purpose(IntEnum):
@@ -187,6 +201,17 @@ def wait_text(number: int, comparing: Collection[int]) -> str:
     )
 
 
+def catching_up_text(unread: Collection[int]) -> str:
+    """The same for a partition that was away."""
+    if not unread:
+        return "takes no orders, until it has carried out the halts that it has missed"
+    return (
+        "takes only cancels and matches nothing, until it has read the halts of partition "
+        f"{' and '.join(map(str, unread))}: start those nodes and its own relay, or see `exchange "
+        "partitions release --help`"
+    )
+
+
 def halt_name(scope: int, name: str, by_firm: bool) -> str:
     """The name of the status that the exchange, or a firm, gives a party in all instruments."""
     return f"{int(scope)} {int(by_firm)} {name}"
@@ -208,13 +233,14 @@ _TABLES: Final = (
         "halted_ns",
         *("stated", "floors", "postponed"),
     ),
+    *("unread", "deferred", "canceled_ns"),
 )
 
 
 class Partitions:
     """`peers` is empty while the exchange has one partition."""
 
-    __slots__ = (*_HEAD, *_TABLES, "attempt", "answers", "halts", "peers", "wants")
+    __slots__ = (*_HEAD, *_TABLES, "attempt", "answers", "halts", "peers", "returned_ns", "wants")
 
     def __init__(self, rows: Iterable[Sequence[Any]] = ()) -> None:
         """Start alone, or restore from the result of `rows`."""
@@ -249,6 +275,12 @@ class Partitions:
         self.actions: dict[str, tuple[Any, ...]] = {}
         """By kind: the latest command of home that all partitions carry out, with its time."""
         self.halted_ns: dict[str, int] = {}  # when operators have halted single instruments
+        self.returned_ns = 0
+        """Since when it catches up (oms/partitions/catching_up.py); otherwise 0."""
+        self.unread: dict[int, None] = {}  # the partitions that it has not read to the end since
+        self.deferred: dict[tuple[str, int], tuple[Any, ...]] = {}
+        """By name and source: the actions and openings that wait until all are read."""
+        self.canceled_ns: dict[str, int] = {}  # by the names of Topic.CANCEL: the latest one
         self.attempt = Attempt.NONE  # only within a command
         for name, *values in rows:
             self._restore(name, as_tuples(values))
@@ -273,6 +305,8 @@ class Partitions:
             case "want", (purpose, account, *fields):
                 self.wants[purpose][account] = want = Want(*fields)
                 want.standings = tuple((peer, Standing(*each)) for peer, each in want.standings)
+            case "returned", (time_ns,):
+                self.returned_ns = time_ns
             case "stop", (subject, number, *halt):
                 self.halts.setdefault(subject, {})[number] = halt[0], halt[1]
             case _:
@@ -298,6 +332,8 @@ class Partitions:
                 yield "want", purpose, account, *as_tuples(astuple(want))
         for subject, halts in self.halts.items():
             yield from (("stop", subject, number, *halt) for number, halt in halts.items())
+        if self.returned_ns:
+            yield "returned", self.returned_ns
         for name in _TABLES:
             yield from ((name, *row) for row in getattr(self, name).items())
 
@@ -320,7 +356,7 @@ class Partitions:
         if self.is_home:
             self.post(topic, name)
 
-    def note_halt(self, name: str, level: int, now_ns: int) -> None:
+    def note_halt(self, name: str, level: int, now_ns: int, *, cancels: bool = False) -> None:
         """Record the level that this partition has given a party or the market. At home it replaces
         all that are known here."""
         if not self.peers:
@@ -329,7 +365,14 @@ class Partitions:
         if self.is_home:
             halts.update({number: (time_ns, 0) for number, (time_ns, _) in halts.items()})
         halts[self.number] = max(now_ns, halts.get(self.number, (0, 0))[0] + 1), level
+        if cancels:
+            halts[CANCELED] = max(now_ns, halts.get(CANCELED, (0, 0))[0] + 1), 0
         self.post(Topic.STOP, name)
+
+    @property
+    def day_ended_ns(self) -> int:
+        """When an operator has last ended a day, as far as this partition has followed; or 0."""
+        return int(self.actions.get(END_DAY, (0,))[0])
 
     def level_of(self, name: str) -> int:
         """The strictest halt of a party or of the market that has not ended."""
@@ -337,7 +380,7 @@ class Partitions:
 
     def restrictions(self, account: str) -> tuple[dict[str, int], ...]:
         """The entry of Session.statuses that sends all orders through refusal_of_session."""
-        is_checked = self.comparing or (self.peers and self.dependents(account))
+        is_checked = self.comparing or self.returned_ns or (self.peers and self.dependents(account))
         return ({"": int(Status.SUSPENDED)},) if is_checked else ()
 
     # --- cash -------------------------------------------------------------------------------------

@@ -111,6 +111,12 @@ class TradingDay:
         if self.begun:
             self.begun = len(self.phases)
 
+    def skip_if_ended(self, ended_ns: int) -> None:
+        """Another partition has ended its day at this time. If this one should have started by
+        then, it does not start any more."""
+        if self.phases and not self.begun and self.phases[0][0] <= ended_ns:
+            self.begun = len(self.phases)
+
     def gives_way_to(self, date: int) -> bool:
         """Whether a schedule for `date` may replace this one. A day that has started runs unchanged
         to its end and never repeats."""

@@ -52,6 +52,9 @@ def refusal_of_session(
         return RejectReason.DISK_NEARLY_FULL, "", ""
     if refusal is None and state.partitions.comparing and not lowers:
         return RejectReason.EXCHANGE_WAS_AWAY, "", ""
+    if refusal is None and state.partitions.returned_ns and not lowers:
+        partitions = state.partitions
+        return RejectReason.PARTITION_AWAY, min(partitions.unread or partitions.peers), ""
     if refusal is None and state.lost_history.uncompared and not lowers:
         needs_cash = session.guard is not None and session.guard.account.account_type != _HOUSE
         if needs_cash and not _reduces(session.guard, symbol, side, more):

@@ -223,5 +223,6 @@ def raise_status(state: ExchangeState, party: Party, status: int) -> list[Event]
         frozen[whose] = until_ns, max(after, status)
     partitions, name = state.partitions, halt_name(party.scope, party.name, False)
     if not party.symbol and partitions.peers and partitions.level_of(name) < status:
-        partitions.note_halt(name, status, state.last_time_ns)
+        cancels = status == Status.HALTED and state.rules.learns_missed_halts
+        partitions.note_halt(name, status, state.last_time_ns, cancels=cancels)
     return put_status(state, party, status) if state.statuses.of(party) < status else []

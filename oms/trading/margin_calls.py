@@ -22,7 +22,7 @@ from replicated_exchange.oms.events import CancelReason, Event, EventKind
 from replicated_exchange.oms.price import BASIS_POINTS
 from replicated_exchange.oms.state.exchange_state import ExchangeState
 from replicated_exchange.oms.state.order_state import Order
-from replicated_exchange.oms.state.partitions import Purpose, Topic
+from replicated_exchange.oms.state.partitions import Canceled, Purpose, Topic
 from replicated_exchange.oms.state.price_protection_rules import SECOND_NS
 from replicated_exchange.oms.state.users import web_session
 from replicated_exchange.oms.state.work import Cursor, JobKind
@@ -145,7 +145,7 @@ def _put_call(
         events += [(int(EventKind.ACCOUNT_CALLED), owner, name, *facts) for owner in owners]
         if asks:
             ask_for_margin(state, account, amount_of_call(state, account))
-    return events + _cancel_adding_orders(state, account)
+    return events + cancel_adding_orders(state, account)
 
 
 def has_only_copies(state: ExchangeState) -> bool:
@@ -153,7 +153,7 @@ def has_only_copies(state: ExchangeState) -> bool:
     return state.is_divided and not state.partitions.is_home
 
 
-def _cancel_adding_orders(state: ExchangeState, account: AccountState) -> list[Event]:
+def cancel_adding_orders(state: ExchangeState, account: AccountState) -> list[Event]:
     job = JobKind.CANCEL_ADDING_ORDERS, account.name
     return (
         start_job(state, *job) if _has_adding_orders(account) and not state.work.has(*job) else []
@@ -165,7 +165,7 @@ def follow_calls_elsewhere(state: ExchangeState, name: str) -> list[Event]:
     account = None if state.ledger is None else state.ledger.accounts.get(name)
     _restrict(state, name, account is not None and account.is_called)
     is_called = account is not None and state.statuses.is_called(name)
-    return _cancel_adding_orders(state, account) if account and is_called else []
+    return cancel_adding_orders(state, account) if account and is_called else []
 
 
 def amount_of_call(state: ExchangeState, account: AccountState) -> int:
@@ -274,6 +274,8 @@ def _set_called(state: ExchangeState, account: AccountState, is_called: bool) ->
     _restrict(state, account.name, is_called)
     if state.partitions.peers:
         state.partitions.post(Topic.CASH, account.name)
+        if is_called and not has_only_copies(state):
+            state.share_cancel(Canceled.ADDING, account.name)
 
 
 def _restrict(state: ExchangeState, account: str, is_called_here: bool) -> None:
@@ -315,7 +317,7 @@ def _cancel_some(state: ExchangeState, name: str, cursor: Cursor, room: int) -> 
     """Cancel orders, newest first within a piece, until the rest only closes positions."""
     assert state.ledger is not None, "nobody counts"
     account = state.ledger.accounts[name]
-    if not state.statuses.is_called(name):
+    if not (state.statuses.is_called(name) or state.partitions.returned_ns):  # or a missed call
         return [], None
     most = room // _ORDER_UNITS + 1
     orders = list(islice(_open_orders(state, name, *(cursor or (0, 0))), most))

@@ -151,7 +151,7 @@ def _liquidate_some(state: ExchangeState, subject: str, cursor: Cursor, room: in
     assert ledger is not None, "nobody counts"
     calls = ledger.calls.open
     left = min(cursor[0], len(calls)) if ledger.margin_rules.liquidates else 0
-    if subject and subject not in calls:
+    if (subject and subject not in calls) or state.partitions.returned_ns:
         return [], None
     events: list[Event] = []
     units = 0

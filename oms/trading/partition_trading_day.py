@@ -4,14 +4,12 @@ from __future__ import annotations
 
 from typing import Final
 
-from replicated_exchange.oms.commands import CommandKind
 from replicated_exchange.oms.state.exchange_state import ExchangeState
 from replicated_exchange.oms.state.partition_summaries import Day
 from replicated_exchange.oms.state.work import JobKind
 from replicated_exchange.oms.trading.end_of_day import day_is_ending
 from replicated_exchange.oms.trading.market_change_stages import StageKind, stage
 
-END_DAY: Final = CommandKind.END_DAY.name
 _LONGEST_DATE_NS: Final = 25 * 3_600 * 10**9
 
 
@@ -23,5 +21,5 @@ def common_day(state: ExchangeState) -> Day:
         return ()
     if stage(StageKind.END_DAY_NOW) in work.waiting.get((JobKind.FOLLOW_OPERATORS, ""), ()):
         return ()
-    ended_ns = state.partitions.actions.get(END_DAY, (0,))[0]
+    ended_ns = state.partitions.day_ended_ns
     return state.dates.date, ended_ns if ended_ns > state.dates.ends_ns - _LONGEST_DATE_NS else 0

@@ -351,7 +351,8 @@ def _reopen(turn: StageRun) -> Stages:
     """Advance a paused instrument: first to a call, then to trading or to the phase that the
     trading day has since reached."""
     state, listing = turn.state, turn.listing
-    if not 0 < listing.phase_ends_ns <= state.last_time_ns or _phase_is_starting(state):
+    is_due = 0 < listing.phase_ends_ns <= state.last_time_ns and not state.partitions.returned_ns
+    if not is_due or _phase_is_starting(state):
         return ()
     phase = state.trading_day.phase
     if listing.trading_state == _HALTED and phase in (None, TRADING, _AUCTION_CALL):

@@ -320,6 +320,8 @@ class SpecialTrading(Pegs):
                 if not self._continue_pegs(progress.peg_round):
                     return False
                 continue
+            if self.state.partitions.returned_ns:  # the turns follow when it has caught up
+                break
             if not listing.triggered and progress.peg_rounds < _PEG_ROUNDS_MAX:
                 progress.peg_rounds += self._start_peg_round()
                 if progress.peg_round is not None:

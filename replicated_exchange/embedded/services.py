@@ -363,6 +363,8 @@ class Services:
         has_relay = any(each.process.kind is RELAY for each in self._awake())
         for node in filter(None, (e.leader_now() for e in working if has_relay and e is not self)):
             theirs = node.state.partitions
+            if own.returned_ns and (theirs.number in own.unread or not own.unread):
+                return f"partition {own.number} catches up with partition {theirs.number}"
             read, posted = own.peers.get(theirs.number), theirs.peers.get(own.number)
             if (
                 read

@@ -210,6 +210,7 @@ MAY_SUBMIT: Final[dict[int, str | None]] = {
     CommandKind.RENAME_PASSKEY: "gateway",
     CommandKind.REMOVE_PASSKEY: "gateway",
     CommandKind.KEEP_CASH: "operator",
+    CommandKind.CATCH_UP: "operator",
     CommandKind.RELEASE_PARTITION: "operator",
     CommandKind.END_QUARANTINE: "operator",
     CommandKind.SET_LIMIT_SHARES: "operator",

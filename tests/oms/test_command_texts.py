@@ -185,6 +185,7 @@ TEXTS: dict[int, tuple[tuple[Any, ...], str]] = {
     CommandKind.REVOKE_USER_KEY: (("K1",), "users revoke --key K1"),
     CommandKind.KEEP_CASH: (("A1", 5_000_0000), "partitions keep A1 5000.00"),
     CommandKind.END_QUARANTINE: ((), "recovery end-quarantine"),
+    CommandKind.CATCH_UP: ((), "market close (no matching until a relay has brought it)"),
     CommandKind.RELEASE_PARTITION: ((), "partitions release"),
     CommandKind.SET_LIMIT_SHARES: (((3, 1),), "partitions shares 3 1"),
 }

@@ -160,7 +160,10 @@ def shares(config: Config, weights: tuple[int, ...]) -> None:
 @acting_verb(cli, "partitions release", "exchange partitions release --partition 1")
 @yes_option
 def release(config: Config, yes: bool) -> None:
-    """Let a restored partition take orders while another is away.
+    """Let a partition take orders while another is away.
+
+    After an outage, a partition first reads the halts of all others. This ends the wait, so repeat
+    the kill switches and halts of that time before you give it.
 
     After a restore or a rescue, a partition first compares its cash with that of all others. This
     ends the wait. Cash may have moved to the other partition after the backup. Until that is back,
@@ -171,11 +174,15 @@ def release(config: Config, yes: bool) -> None:
     and all payouts wait for `exchange recovery confirm-restore`.
     """
     _check_partitioned(config)
-    number, others = config.partition, ask(config, catalog.PARTITION)["comparing"]
+    number, facts = config.partition, ask(config, catalog.PARTITION)
+    others = facts["comparing"] or facts.get("unread", ())
     if not others:
         raise Failed(f"partition {number} takes orders already")
     question = f"Take orders without a comparison with partition {joined(others)}?"
     question += " Cash and margin accounts can only close positions meanwhile"
+    if not facts["comparing"]:
+        question = f"Match without the halts of partition {joined(others)}? An order may trade"
+        question += " although a kill switch there has canceled it"
     if number in others:
         question = "Take orders without the earlier orders, trades and positions of this partition?"
     confirm(yes, question, "nothing was changed")

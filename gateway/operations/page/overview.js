@@ -103,7 +103,8 @@ function leaderOf(part, nodes) {
 
 /** @param {any} part a partition @param {any[]} nodes */
 function tradingIn(part, nodes) {
-  return leaderOf(part, nodes) && !part.comparing.length ? part.tradable ?? 0 : 0;
+  const waits = part.comparing.length || part.unread.length;
+  return leaderOf(part, nodes) && !waits ? part.tradable ?? 0 : 0;
 }
 
 /** @param {{overview: any, place: import("./address.js").Place}} props */
@@ -119,7 +120,8 @@ function Partitions({ overview: { partitions, nodes }, place }) {
     const isShown = place.query.partition === String(each.partition);
     return [
       html`<strong>Partition ${each.partition}</strong>${each.partition === 0 && html` <small>home</small>`}`,
-      !leader ? bad("away") : each.comparing.length ? bad("compares its cash") : `node ${leader.node} leads`,
+      !leader ? bad("away") : each.comparing.length ? bad("compares its cash")
+        : each.unread.length ? bad("catches up") : `node ${leader.node} leads`,
       !lags.length ? bad("no answer") : !leader ? "–" : lag < 1 ? "up to date" : bad(`${countText(Math.round(lag))} s behind`),
       each.instruments == null ? "–" : `${countText(tradingIn(each, nodes))} of ${countText(each.instruments)}`,
       html`<a href=${addressOf("", "", { ...place.query, partition: !isShown && String(each.partition) })}>${isShown ? "show all" : "show only this one"}</a>`,

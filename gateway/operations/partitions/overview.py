@@ -128,7 +128,7 @@ def _summary(number: int, part: Row) -> Row:
         "answers": all(part[key] is not None for key in _OF_THE_NODES),
         "instruments": market.get("total"),
         "tradable": market.get("tradable"),
-        **{key: part[key] for key in ("topology", "relays", "comparing")},
+        **{key: part[key] for key in ("topology", "relays", "comparing", "unread")},
     }
 
 

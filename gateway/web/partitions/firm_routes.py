@@ -6,10 +6,10 @@ from collections.abc import Sequence
 from typing import Any
 
 from replicated_exchange.gateway.http.endpoint import Call
+from replicated_exchange.gateway.web.partitions.kill_switch import each_action_once, set_everywhere
 from replicated_exchange.gateway.web.partitions.links import Link, Links, away, from_all
 from replicated_exchange.gateway.web.v1.firm import FirmHandlers
 from replicated_exchange.gateway.web.v1.firm_models import FirmOutcome
-from replicated_exchange.oms.accounts.limits import Status
 from replicated_exchange.oms.commands import HOME, CommandKind
 from replicated_exchange.oms.queries.partition_sums import FIRM_TOTALS, Row, firm_or_account
 
@@ -28,7 +28,7 @@ class PartitionedFirmHandlers(FirmHandlers):
         if view == "firm":
             return firm_or_account(parts)
         if view == "actions":
-            return sorted((row for part in parts for row in part), key=lambda row: row[0])
+            return each_action_once(parts)
         if view == "accounts" and values[3:] == (1,):
             return await self._called(call, parts, int(values[2]))
         if behind := [n for n, part in enumerate(parts) if part["next"] != parts[HOME]["next"]]:
@@ -59,14 +59,10 @@ class PartitionedFirmHandlers(FirmHandlers):
         link: Link = self._links[HOME]
         if kind == CommandKind.USE_KILL_SWITCH:
             _, _, symbol, status = fields
-            if symbol:
-                link = await self._links.find(symbol)
-            elif status != Status.ACTIVE:
-                link = self._links.any()
+            if not symbol:
+                return await set_everywhere(
+                    self._links, status, lambda x: self._change_at(x.entry, call, kind, *fields)
+                )
+            link = await self._links.find(symbol)
         with link.naming():
-            outcome = await self._change_at(link.entry, call, kind, *fields)
-        if kind == CommandKind.USE_KILL_SWITCH and not fields[2]:
-            outcome.text += f" in partition {link.number}, and the others follow"
-            if missing := self._links.missing():
-                outcome.text += f"; partition {missing[0]} cannot be reached, and follows later"
-        return outcome
+            return await self._change_at(link.entry, call, kind, *fields)
