@@ -335,6 +335,8 @@ class Exchange:
             self._services.spawn(name)
             if self._services.partition_with(name).has_majority:
                 await self._services.until_ready(name)
+                if self._config.partitions:  # one that was away reads the others first
+                    await self._services.caught_up_if_possible()
 
         self._driver.run(restart())
 

@@ -69,6 +69,7 @@ async def test_nodes_that_return_before_their_relay_fill_no_canceled_order(tmp_p
         for name in frozen:
             exchange.resume(name)
         assert await sell(exchange) == "PARTITION_AWAY"
+        await asyncio.sleep(1.1)  # a node keeps its warnings for a moment
         assert "has read the halts of partition 0" in (await exchange.command("status")).stdout
         await start(exchange, RELAY)
         assert await sell(exchange) == "OrderAccepted"

@@ -145,7 +145,7 @@ def test_a_call_that_has_ended_cancels_the_orders_that_add_to_a_position():
     lab.order("ANN", "NVDA", BUY, 1, 90)
     lab.order("ANN", "NVDA", SELL, 10, 110)
     lab.trade("ANN", "AAPL", BUY, 180, 100)
-    lab.give((Kind.SET_MARK, "AAPL", 55 * UNIT), relays=False)
+    lab.give((Kind.SET_MARK, "AAPL", 55 * UNIT, True), relays=False)
     for _ in range(10):  # until the call, which the partition does not read any more
         if not lab.part(0, "ANN").is_called:
             lab.carry(0, 1)
@@ -164,9 +164,9 @@ def test_it_waits_for_a_new_page_of_each_partition_or_for_an_operator():
     of_the_first_return = lab.page(0, 1)
     lab.miss(KILL)
     lab.apply(1, before, of_the_first_return)
-    assert lab.rejection() == (RejectReason.PARTITION_AWAY, "0")
+    assert lab.rejection() == (RejectReason.PARTITION_AWAY, 0)
     lab.carry(0, 1)
-    assert lab.rejection() == (RejectReason.PARTITION_AWAY, "2")
+    assert lab.rejection() == (RejectReason.PARTITION_AWAY, 2)
     assert "halts of partition 2" in lab.operate(1, Kind.RESUME_TRADING, "NVDA", "", relays=False)
     lab.give((Kind.RELEASE_PARTITION,), at=1, relays=False)
     assert lab.rejection() is None
