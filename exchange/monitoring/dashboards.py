@@ -294,7 +294,7 @@ _OF_PARTITIONS: Final = (
     Panel("Relayed messages per second", "short",
           {_PARTITION: "max by (partition) (rate(exchange_relay_messages_total{@}[~]))"},
           "An order that its part can pay for causes none."),
-    Panel("Partitions with which the cash must be compared", "none",
+    Panel("Partitions whose cash or halts must be read", "none",
           {_PARTITION: "max by (partition) (exchange_node_uncompared_partitions{@})"},
           "Above 0, the partition takes no orders."),
 )

@@ -310,8 +310,8 @@ ALERTS: Final = (
     ),
     Alert(
         "ExchangePartitionCompares", PAGE, "1m", "a-partition-compares-its-cash",
-        "a partition has not compared its cash with all others since its start or its restore",
-        "No order is accepted until the cash has been compared with the other partitions.",
+        "a partition has not read all others since its start, its outage or its restore",
+        "No order is accepted until the cash and the halts of the other partitions are read.",
         f"max by (exchange) (exchange_node_uncompared_partitions {_ON_LEADER}) > 0",
     ),
     # --- disks ---

@@ -9,7 +9,7 @@ from support.partitioned import BUY, SELL, UNIT, Partitioned, names
 from replicated_exchange.matching.types import OrderType, PegType, TimeInForce
 from replicated_exchange.oms.accounts.limits import Scope, Status
 from replicated_exchange.oms.commands import CommandKind as Kind
-from replicated_exchange.oms.events import RejectReason, TradingState
+from replicated_exchange.oms.events import OF_THE_ROUTER, RejectReason, TradingState
 from replicated_exchange.oms.events.kyc import KycState
 from replicated_exchange.oms.terms import Instruction, Terms
 
@@ -209,6 +209,22 @@ def test_delayed_orders_wait():
     lab.relay()
     lab.advance(1)
     assert lab.traders() == {"BOB", "MM"}
+
+
+@pytest.mark.parametrize(("missed", "traders"), [((KILL, REINSTATE), set()), ((), {"ANN", "MM"})])
+def test_shares_that_a_venue_returns_wait(missed, traders):
+    lab = Lab()
+    lab.give((Kind.SET_ROUTING, True, 5_000, (("B", 3_000, 0),)), at=1)
+    quotes = (("NVDA", 90 * UNIT, 10, 99 * UNIT, 10),)
+    lab.apply(1, (Kind.REPORT_VENUE, OF_THE_ROUTER, "B", True, 100, quotes))
+    lab.enter("MM", SELL, 100)
+    lab.enter("ANN", BUY, 100, instructions=Instruction.ROUTABLE)
+    [child] = lab.state(1).routing.children
+    lab.miss(*missed)
+    lab.apply(1, (Kind.END_CHILD, OF_THE_ROUTER, "B", child, 0, 0))
+    lab.check()
+    lab.relay()
+    assert (lab.traders(), lab.resting("ANN")) == (traders, 0)
 
 
 def test_a_scheduled_auction_waits():
