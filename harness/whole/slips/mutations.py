@@ -9,10 +9,11 @@ from replicated_exchange.cluster.retention.holds import Holds
 from replicated_exchange.cluster.sites import promotion, safety_keeper
 from replicated_exchange.cluster.sites.member import SiteMember
 from replicated_exchange.cluster.sites.witness import Witness
-from replicated_exchange.exchange.backups import make
+from replicated_exchange.exchange.backups import lost_copies, make
 from replicated_exchange.harness.simulation.mutations import Mutation, always, edited
 from replicated_exchange.harness.whole.mutations import search
 from replicated_exchange.harness.whole.slips.run import run_seed
+from replicated_exchange.oms.state.lost_history import LostHistory
 from replicated_exchange.posttrade.restore_confirmation import Takeover
 
 MISTAKES: Final = (
@@ -72,8 +73,26 @@ MISTAKES: Final = (
         edited("later.gap in self._confirmed and not is_back", "True"),
         noticed_by="a rehearsal",
     ),
+    Mutation(
+        "lost payments are booked again",
+        "a withdrawal that only the old folders have is paid a second time",
+        lost_copies._Search,
+        "_keep",
+        always(None),
+        noticed_by="the bank pays twice",
+    ),
+    Mutation(
+        "payouts wait for the confirmation",
+        "the back office repeats a withdrawal before an operator has seen the list",
+        LostHistory,
+        "refusal",
+        always(""),
+        noticed_by="the bank pays twice",
+    ),
 )
-FOUND_AT: Final = dict(zip((each.rule for each in MISTAKES), (1, 1, 4, 5, 3, 6, 9), strict=True))
+FOUND_AT: Final = dict(
+    zip((each.rule for each in MISTAKES), (1, 1, 4, 5, 3, 6, 9, 15, 3), strict=True)
+)
 """The seed that is tried first. A change of the product or of a story may move it."""
 
 

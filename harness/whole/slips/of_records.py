@@ -25,7 +25,6 @@ async def _restore(room: Room, chance: Random, backup: Path) -> None:
         await room.type(site, line, interrupt=chance)
         await room.must(site, "reset --for-restore --yes")
     await room.must(site, line)
-    room.is_restored = True
     if chance.random() < 0.3:
         await room.type(site, line)
 
@@ -90,9 +89,10 @@ async def restore_twice(room: Room, chance: Random) -> None:
     for backup in (older, chance.choice((older, newer))):
         await room.switch_off(site, gently=chance.random() < 0.5)
         await room.type(site, "reset --for-restore --yes", interrupt=chance)
-        await room.must(site, "reset --for-restore --yes")
-        await room.must(site, f"restore {backup} --yes")
-        room.is_restored = True
+        await room.must(site, f"restore {backup} --replace --yes")
+        room.switch_on(site)
+        await room.until(site.leader_now, "the restored nodes have a leader")
+        await room.type(site, "confirm-restore --yes", interrupt=chance)
         await room.repair()
 
 

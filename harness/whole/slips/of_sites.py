@@ -147,6 +147,7 @@ async def promote_a_site_beside_the_active_one(room: Room, chance: Random) -> No
     """Nothing has failed, or only the link between the sites."""
     await room.type(chance.choice(room.sites), "promote --yes")
     room.cut((room.active, room.waiting))
+    await room.pay_out(room.active)
     await asyncio.sleep(chance.uniform(0, 2 * LEASE_S))
     await _promote_survivor(room, chance)
     await asyncio.sleep(LEASE_S)
@@ -198,7 +199,6 @@ async def restore_both_sites(room: Room, chance: Random) -> None:
             await room.must(place, "reset --for-restore --yes")
     room.turn_began = 0
     await room.must(first, f"restore {backup} --node 1 --node 2 --node 3 --yes")
-    room.is_restored = True
     for place in room.places.values():
         room.switch_on(place)
     if forgotten is not None:
@@ -208,6 +208,7 @@ async def restore_both_sites(room: Room, chance: Random) -> None:
         await room.must(forgotten, "reset --for-restore --yes")
         for place in room.places.values():
             room.switch_on(place)
+    await room.confirm_loss(first)
     await room.until_it_trades(first)
 
 

@@ -105,7 +105,7 @@ class Promises:
         self._destroyed |= self._without_copy(folders)
 
     def _without_copy(self, folders: Iterable[Path]) -> set[str]:
-        found = {name for data in _contents(folders) for name in _ORDER_NAME.findall(data)}
+        found = {name for data in contents_of(folders) for name in _ORDER_NAME.findall(data)}
         return {name for name in self.acknowledged if name.encode() not in found}
 
     # --- nothing is lost that a command has not announced ---
@@ -134,7 +134,7 @@ def _some(names: set[str]) -> str:
     return f"{len(names)} orders, such as {min(names, key=lambda name: (len(name), name))}"
 
 
-def _contents(folders: Iterable[Path]) -> Iterator[bytes]:
+def contents_of(folders: Iterable[Path]) -> Iterator[bytes]:
     for folder in folders:
         for path in folder.rglob("*"):
             if path.suffix == ".zst":

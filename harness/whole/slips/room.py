@@ -22,14 +22,18 @@ from replicated_exchange.embedded.commands import Outcome
 from replicated_exchange.embedded.loop import EmbeddedLoop
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.harness.local import LocalExchangeError, wait_for
+from replicated_exchange.harness.whole.slips.bank import Bank
 from replicated_exchange.harness.whole.slips.places import SMALL_BYTES, WITNESS, Links, Place
 from replicated_exchange.harness.whole.slips.promises import Broken, Promises
+from replicated_exchange.oms.trading.payments import NOTHING_NEW
 from replicated_exchange.posttrade.retention_holds import REPORT_EVERY_S
 
 LEASE_S: Final = 2
 PATIENCE_S: Final = 30.0
 _WATCH_S: Final = 0.1
 _LOG_LINES: Final = 60
+_WITHDRAWAL: Final = "accounts withdraw ACC1 10 --reference "
+_COPIES: Final = ("node-*", "store")
 
 
 class Room:
@@ -43,14 +47,13 @@ class Room:
         self.places = {name: Place(name, each, self.links) for name, each in configs.items()}
         self.sites = [each for each in self.places.values() if each.name != WITNESS]
         self.promises = Promises(self.sites[0].name)
+        self.bank = Bank()
         self.archive = self.sites[0].config.archive.folder
         self.counts: Counter[str] = Counter()
         self.log: deque[str] = deque(maxlen=_LOG_LINES)
         self.backups: list[Path] = []
         self._files = {each: each.file.read_text() for each in self.places.values()}
         self._numbers = count(1)
-        self.is_restored = False
-        """Whether the operators have meant a restore that they have not yet confirmed."""
         self.turn_began = 0
         """An event from the start of the active site's turn, if the witness can know of that."""
 
@@ -142,13 +145,47 @@ class Room:
             await self.must(place, line + " --force" * ("--force" in outcome.stderr))
 
     async def back_up(self) -> Path:
-        """Make a backup at the active site."""
+        """Make a backup at the active site, and then a payment, which it lacks."""
         self.backups.append(self.new_path("backup"))
         await self.must(self.active, f"backup {self.backups[-1]}")
+        await self.pay_out(self.active)
         return self.backups[-1]
 
     def new_path(self, name: str) -> Path:
         return self.folder / f"{name}-{next(self._numbers)}"
+
+    # --- the back office ---
+
+    async def pay_out(self, site: Place, reference: str = "") -> None:
+        """Book a withdrawal, by default a new one, and send it to the bank if it was booked now."""
+        reference = reference or self.bank.new_reference()
+        outcome = await self.type(site, _WITHDRAWAL + reference)
+        if not outcome.returncode and NOTHING_NEW not in outcome.stderr:
+            self.bank.pay(reference, _last_event(site))
+            self.counts["payments"] += 1
+
+    async def repeat_payments(self, site: Place) -> None:
+        """After trouble, the back office sends all its withdrawals again."""
+        for reference in [*self.bank.paid]:
+            await self.pay_out(site, reference)
+
+    async def confirm_loss(self, site: Place) -> None:
+        """If the nodes wait for that. The back office does not wait."""
+        await self.until(site.leader_now, f"{site.name} has a leader")
+        status = await self.type(site, "status")
+        if "confirm-restore" not in status.stdout:
+            return
+        folders = [each.config.data_dir for each in self.sites]
+        copies = [path for each in folders for name in _COPIES for path in each.rglob(name)]
+        unknown = self.bank.without_copy([*copies, *filter(None, [self.archive])])
+        await self.repeat_payments(site)
+        line = "confirm-restore --yes" + "".join(f" --include {each}" for each in folders)
+        facts = await self.must(site, line)
+        self.counts["payments booked again"] += len(facts["repeated"])
+        for reference in [each for each in self.bank.statement_for(facts) if each in unknown]:
+            await self.must(site, _WITHDRAWAL + reference)
+            self.bank.paid[reference] = _last_event(site)
+            self.counts["payments entered from the bank's statement"] += 1
 
     # --- machines ---
 
@@ -234,11 +271,10 @@ class Room:
             place.file.write_text(text)
             place.switch_on()
         await self.until(self._is_repaired, "all services run, and all nodes follow")
+        await self.confirm_loss(self.active)
         await self.until_it_trades(self.active)
         self.promises.may_take_over.clear()
-        if self.is_restored:
-            await self.must(self.active, "confirm-restore --yes")
-            self.is_restored = False
+        await self.repeat_payments(self.active)
 
     async def grow_old(self) -> None:
         """Trade until all nodes have deleted the first events, with the day of the fail."""
@@ -260,7 +296,7 @@ class Room:
         await self.until(lambda: self._records_follow(site), f"the records of {site.name} follow")
 
     async def _records_follow(self, site: Place) -> bool:
-        last = max(node.events.next_event_seq for node in site.nodes()) - 1
+        last = _last_event(site)
         await asyncio.sleep(2)
         parts = (await self.must(site, "status"))["posttrade"]["parts"].values()
         if any("--process posttrade" in part["problem"] for part in parts):
@@ -295,6 +331,10 @@ class Room:
             await self.insist(place, "rejoin --yes")
             self.counts["sites that have rejoined"] += 1
         self.switch_on(place)
+
+
+def _last_event(site: Place) -> int:
+    return max(node.events.next_event_seq for node in site.nodes()) - 1
 
 
 def _interrupt_at(number: int) -> Callable[..., None]:

@@ -41,6 +41,7 @@ _SETTINGS: Final = {
     "cluster.heartbeat_ms": "150",
     "cluster.segment_bytes": str(1 << 16),
     "cluster.suspect_after_ms": "450",
+    "protection.call_s": "1",
     "store.holds_events": "true",
     "trading_day.call_after_outage_s": "0",
 }
@@ -131,6 +132,7 @@ async def _play(room: Room, draw: Draw, stories: Sequence[Story]) -> None:
         for number, story in enumerate(stories):
             name = story.__name__.replace("_", " ")
             room.note(name)
+            await room.pay_out(room.active)
             await story(room, draw.chance(f"story {number}"))
             await room.repair()
             if _is_old(draw.seed):
