@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 from support.embedded import new_embedded_exchange
+from support.lost_history import reopened
 from support.old_exchange import next_day
 from support.web_lab import WebLab
 
@@ -176,14 +177,11 @@ async def restore_and_rescue(venue, folder):
     restored = await venue.exchange.verb("restore", folder / "backup", "--yes")
     assert restored["undone"] == UNDONE
     assert '"Restore a backup" in docs/operate/runbooks.md' in restored["warning"]
-    assert "send its results since then again" in restored["warning"]
-    await venue.start(*nodes)
-    await venue.exchange.verb("market", "halt")
-    for step in ("users revoke eve", "risk kill-switch --account ACC3"):
-        assert f"`exchange {step.split(' --')[0].replace('eve', 'NAME')}`" in RUNBOOKS
-        await venue.exchange.verb(*step.split())
-    await venue.start(*others)
-    await venue.exchange.verb("market", "resume")
+    assert [each["subject"] for each in restored["lost"]] == ["revocation"]
+    await venue.start(*venue.names)
+    assert "`exchange recovery confirm-restore --list`" in RUNBOOKS
+    assert "eve" in (await venue.exchange.output("recovery", "confirm-restore", "--list")).split()
+    await reopened(venue.exchange)
 
     await venue.enter(eve, "BUY", "98.00", status=401)
     seller = await venue.enter(bob, "SELL", "99.00")
@@ -282,6 +280,7 @@ async def restore_and_rescue(venue, folder):
     venue.move_away(folder / "destroyed", *stale)
     await venue.start("marketdata", *gateways)
     await venue.has_volume(10)
+    await reopened(venue.exchange)
     order = await venue.enter(ann, "BUY", "97.00")
     assert int(order["orderId"]) > int(lost_order["orderId"]) + 1_000
     assert await venue.resumes(ann, lost) == 4410
