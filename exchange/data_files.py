@@ -1,6 +1,6 @@
 """Every kind of file in the data folder, with its treatment in backup, restore, rescue and reset.
 
-These commands and `exchange recovery verify` act by this table, and docs/reference/backups.md shows
+These commands and `exchange recovery verify` act by this table, and docs/operate/backup.md shows
 it. A process that writes a new kind of file needs a row here.
 """
 

@@ -116,8 +116,8 @@ def remove_nodes_and_gateways(data):
 
 
 def test_the_manual_shows_the_table():
-    page = (Path(__file__).parents[2] / "docs/reference/backups.md").read_text()
-    assert as_markdown() in page, f"docs/reference/backups.md needs this table:\n{as_markdown()}"
+    page = (Path(__file__).parents[2] / "docs/operate/backup.md").read_text()
+    assert as_markdown() in page, f"docs/operate/backup.md needs this table:\n{as_markdown()}"
 
 
 def test_verify_can_open_every_format():

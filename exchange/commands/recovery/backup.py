@@ -83,7 +83,7 @@ def backup(
     the files of the other processes on this machine. It contains everything acknowledged before
     the command started. `exchange recovery verify DIR` checks it and `exchange restore DIR`
     restores it. Exit 1 if a database was left out or cannot catch up. See
-    docs/reference/backups.md.
+    docs/operate/backup.md.
     """
     from replicated_exchange.exchange.backups.make import make_backup
     from replicated_exchange.exchange.backups.manifest import BackupError
