@@ -306,7 +306,7 @@ groups:
     labels:
       severity: page
     annotations:
-      summary: '{{ with $labels.partition }}Partition {{ . }}: {{ end }}No order is accepted until the cash has been compared with the other partitions.'
+      summary: '{{ with $labels.partition }}Partition {{ . }}: {{ end }}No order is accepted until the cash and the halts of the other partitions are read.'
       runbook_url: docs/operate/runbooks.md#a-partition-compares-its-cash
   - alert: ExchangeOrdersRefused
     expr: max by (exchange, partition) (exchange_node_short_disks) > 0
