@@ -57,6 +57,9 @@ class SitePart(Site, WaitingSite, Protocol):
     def status(self) -> dict[str, Any]: ...
     def warnings(self) -> list[str]: ...
     def waits_for(self) -> str: ...
+    @property
+    def is_doubted(self) -> bool: ...
+    def vouch(self) -> str: ...
 
 
 class NodeCore:
@@ -251,6 +254,20 @@ class NodeCore:
     def waits_for(self) -> str:
         """Why this node's log must not lead, and the remedy; "" if nothing is known."""
         return self.founding.waits_for or ("" if self.site is None else self.site.waits_for())
+
+    @property
+    def can_bootstrap(self) -> bool:
+        """Whether this node waits only for others that are silent."""
+        if self.founding.waits_for or self.site is None:
+            return self.founding.can_be_waived
+        return self.site.is_doubted
+
+    def bootstrap(self) -> str:
+        """Stop waiting for them, and return their names. Raises ValueError."""
+        if self.site is None or not self.can_bootstrap:
+            return self.founding.waive()
+        other_site = self.site.vouch()
+        return self.founding.waive() if self.founding.can_be_waived else other_site
 
     @property
     def gaps(self) -> Gaps:

@@ -294,7 +294,7 @@ class Node:
 
     def _carry_out(self, request: tuple[Any, ...]) -> int | str:
         if request == ("bootstrap",):
-            return self.core.founding.waive()
+            return self.core.bootstrap()
         if request == ("accept_clock",):
             return 0 if (guard := current_guard()) is None else guard.accept()
         if request == ("snapshot",):
@@ -441,7 +441,7 @@ class Node:
             "monitoring_answers": self._http.answers,
             "monitoring_s": round(self._http.used_s, 6),
             "waits_for": core.waits_for,
-            "can_bootstrap": core.founding.can_be_waived,
+            "can_bootstrap": core.can_bootstrap,
             "warnings": [
                 *filter(None, [core.waits_for, self._space.refusal, keeper and keeper.warning]),
                 *self._holds.warnings,

@@ -18,6 +18,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.sites.doubt import Doubt
 from replicated_exchange.cluster.sites.fence import WAIT_FACTOR, Fence, SmallFile
 from replicated_exchange.cluster.sites.messages import Activity, Pledge, Renew
 from replicated_exchange.cluster.storage.disk import Disk
@@ -51,8 +52,15 @@ class ActiveSite:
         self._holders: dict[str, tuple[int, float]] = {}
         """Of each process with a lease: the epoch of its site, and the end of the lease."""
         self.now = Activity()
+        self.doubt: Doubt | None = Doubt(0, 0.0)
+        """None once the record is known to name the active site."""
         if (found := FILE.read(disk, directory)) is not None:
-            self._write(found)
+            current_ns = found.current_ns if found.birthmark else found.renewed_ns
+            if found.birthmark not in (b"", FILE.birthmark(disk, directory)):
+                current_ns = 0
+            self._write(replace(found, current_ns=current_ns, birthmark=b""))
+            is_recent = current_ns and abs(wall_clock_ns() - current_ns) <= lease_s * 1e9
+            self.doubt = None if is_recent else Doubt(current_ns, 2 * self._write_every_s)
             # An earlier process may have granted a lease just before this one started.
             until_s = time() + WAIT_FACTOR * lease_s
             self._holders[""] = found.site_epoch if found.is_settled else -1, until_s
@@ -89,17 +97,27 @@ class ActiveSite:
             if is_promotion:
                 self._holders.clear()  # the fence waits for these leases
             site = report.active_site or report.site
-            self._write(Activity(*epochs, site, is_settled=is_promotion, pledge=before.pledge))
+            changed = Activity(*epochs, site, is_settled=is_promotion, pledge=before.pledge)
+            self._write(replace(changed, current_ns=before.current_ns))
             logger.warning("site %s takes the orders from epoch %d on", site, epochs[1])
         if report.epoch == self.now.promotion_epoch and report.event_seq > self.now.event_seq:
             last = {"event_seq": report.event_seq, "event_ns": report.event_ns}
             self.now = replace(self.now, **last, site=self.now.site or report.active_site)
-            self._write_if_due()
         self._holders = {
             holder: (epoch, until_s)
             for holder, (epoch, until_s) in self._holders.items()
             if until_s > now_s and not (holder == report.holder != "" and epoch < epochs[1])
         }
+
+    def weigh(self, report: Renew) -> None:
+        """End the doubt if a report allows that. Call `learn` first."""
+        if self.doubt is not None and self.doubt.ends_with(report, self.now):
+            self.end_doubt()
+
+    def end_doubt(self) -> None:
+        if self.doubt is not None:
+            self.doubt = None
+            self._write(self.now)
 
     def take_pledge(self, new: Pledge) -> None:
         """Store a leader's pledge before any answer, unless a later one is known."""
@@ -119,7 +137,7 @@ class ActiveSite:
 
     def permits(self, report: Renew) -> bool:
         """Whether no other site is active, or may still hold a lease. Call `learn` first."""
-        if self.listens_s or len(self._holders) >= _HOLDERS_MAX:
+        if self.doubt is not None or self.listens_s or len(self._holders) >= _HOLDERS_MAX:
             return False
         if not report.holder or report.epoch != self.now.promotion_epoch:
             return True  # a node of an earlier release names no hand-overs; the fence decides
@@ -135,16 +153,17 @@ class ActiveSite:
             return
         now_ns = self._wall_clock_ns()
         self.now = replace(self.now, renewed_ns=now_ns, site=self.now.site or report.active_site)
-        if self.now.since_ns:
-            self._write_if_due()
-        else:
+        if not self.now.since_ns:
             first = {"since_ns": now_ns, "first_event_seq": report.event_seq}
             self._write(replace(self.now, **first, is_settled=True))
 
-    def _write_if_due(self) -> None:
+    def write_if_due(self) -> None:
+        """Call it after each report, so that the file shows until when the witness has worked."""
         if self._time() - self._written_s >= self._write_every_s:
             self._write(self.now)
 
     def _write(self, activity: Activity) -> None:
-        FILE.write(self._disk, self._directory, activity)
+        if self.doubt is None:
+            activity = replace(activity, current_ns=self._wall_clock_ns())
+        FILE.write_marked(self._disk, self._directory, lambda own: replace(activity, birthmark=own))
         self.now, self._written_s = activity, self._time()

@@ -84,12 +84,20 @@ class SmallFile(Generic[T]):
 
     def write(self, disk: Disk, directory: Path, value: T) -> None:
         """Replace the value in a folder, atomically and durably. Raises JournalError."""
-        path, body = directory / self._name, pack(value)
-        temporary = directory / f"{self._name}{TEMPORARY_SUFFIX}"
-        head = _HEAD.pack(self._magic, _VERSION, self._checksum(_VERSION, body))
+        self.write_marked(disk, directory, lambda birthmark: value)
+
+    def birthmark(self, disk: Disk, directory: Path) -> bytes:
+        """That of the existing file in a folder."""
+        return disk.birthmark(directory / self._name)
+
+    def write_marked(self, disk: Disk, directory: Path, value_with: Callable[[bytes], T]) -> None:
+        """As `write`, for a value that contains the birthmark of its new file."""
+        path, temporary = directory / self._name, directory / f"{self._name}{TEMPORARY_SUFFIX}"
         try:
             file = disk.create(temporary)
             try:
+                body = pack(value_with(disk.birthmark(temporary)))
+                head = _HEAD.pack(self._magic, _VERSION, self._checksum(_VERSION, body))
                 file.write_at(0, head + body)
                 file.sync_data()
             finally:

@@ -37,7 +37,7 @@ from replicated_exchange.cluster.runtime import Message, Runtime, Timer
 from replicated_exchange.cluster.server.tls import client_context, is_client, is_node
 from replicated_exchange.cluster.service import Loss
 from replicated_exchange.cluster.settings import Address, WaitForDisk
-from replicated_exchange.cluster.sites import waiting_nodes
+from replicated_exchange.cluster.sites import doubt, waiting_nodes
 from replicated_exchange.cluster.sites.automatic import AutomaticPromotion
 from replicated_exchange.cluster.sites.fence import (
     FORMER_WITNESS,
@@ -153,6 +153,9 @@ class SiteMember:
         self._asked_s: dict[int, float] = {}
         self._answers: dict[int, Answer] = {}
         self._holder = f"{core.node_id} {steady_clock_ns()}"
+        self._witness_ns = 0
+        self._is_vouched_for = False
+        """An operator has stated that no other site has taken over; until the next lease."""
         core.founding.ask_witness = self._log_at_witness
         self._heard_witness_s = self._tick_due_s = self._followed_s = self._time()
         self._timer: Timer | None = None
@@ -372,6 +375,19 @@ class SiteMember:
             return f"event {found.event_seq} of site {found.site}, of {utc_text(found.event_ns)}"
         return f"a promotion of site {facts.fence_site}" if facts.fence_epoch else ""
 
+    @property
+    def is_doubted(self) -> bool:
+        """Whether this voter lacks a lease because the witness has not heard the other site."""
+        if not self._is_voter or self._has_lease() or self._later_sites():
+            return False
+        return self.heard.get(WITNESS, Facts()).has_doubt
+
+    def vouch(self) -> str:
+        """Let the witness grant a lease without having heard the waiting site; return its name."""
+        logger.warning("an operator has stated that no other site has taken over")
+        self._is_vouched_for = True
+        return f"site {self.waiting_site}"
+
     def _has_disks(self) -> bool:
         return self.safety.permits_orders and (self.disks is None or self.disks.permits_orders)
 
@@ -485,7 +501,10 @@ class SiteMember:
         site = self._promotions[-1].site if self._promotions else ""
         wanted_s = safety.lease_s if self._is_voter else 0
         log = core.replica.next_event_seq - 1, core.replica.last_time_ns
-        report = self._holder, self._site_epoch, self.active_site, *log, self._pledge()
+        # The waiting site does not know a witness that an operator has named by force.
+        is_alone = self._is_vouched_for or safety.wanted.is_forced
+        proofs = () if is_alone else tuple(self.second_site), self._witness_ns
+        report = self._holder, self._site_epoch, self.active_site, *log, self._pledge(), *proofs
         renew = Renew(core.cluster_id, self._promotion_epoch, site, wanted_s, logged_s, *report)
         for target in (*safety.witnesses, *self._placed):
             is_due = now_s - self._asked_s.get(target, float("-inf")) >= period_s
@@ -512,6 +531,10 @@ class SiteMember:
             if target == WITNESS:
                 self._heard_witness_s = self._time()
                 self.pledges.answered(answer)
+                if answer.activity is not None and not answer.has_doubt:
+                    self._witness_ns, self._is_vouched_for = answer.activity.current_ns, False
+            if answer.granted_s and self._has_lease():
+                self._is_vouched_for = False
             self._fences[target] = answer
             if (found := activity_of(answer)).promotion_epoch == self._promotion_epoch:
                 self._known_event_seq = max(self._known_event_seq, found.event_seq)
@@ -791,7 +814,7 @@ class SiteMember:
                 f"{found}. The voters' disks may have been rolled back, so they take no orders. "
                 "Bring back their newer disks, or run `exchange site promote` at the other site"
             )
-        return ""
+        return doubt.remedy_text(self.waiting_site) if self.is_doubted else ""
 
     def status(self) -> dict[str, Any]:
         facts: dict[str, Any] = {"site": self.site, "sites": self.sites}
@@ -823,6 +846,8 @@ class SiteMember:
         found, witness = self.safety.warnings(), self._answers.get(WITNESS)
         if isinstance(witness, Exception):
             found.append(f"{witness}; a site that does not reach it cannot be promoted")
+        elif witness is not None and witness.has_doubt and self._core.is_ready:
+            found.append(f"{doubt.CAUSE}: let the nodes of site {self.waiting_site} reach it")
         if self.is_sealed:
             fence = self.grantor.fence
             found.append(

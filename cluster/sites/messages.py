@@ -66,13 +66,18 @@ class Renew(Question, tag="renew", frozen=True):
     logged_lease_s: _Seconds = 0.0
     """The length of a lease in the log, which overrides the grantor's file; 0 if there is none."""
     holder: _Name = ""
-    """Names the process that asks."""
+    """Names the process that asks: the id of its node, a blank, and the time of its start."""
     site_epoch: _Number = 0
     active_site: _Name = ""
     event_seq: _Number = 0
     event_ns: _Number = 0
     """Its last event, and the time of its last entry."""
     pledge: Pledge | None = None
+    waiting_nodes: Annotated[tuple[_Number, ...], Meta(max_length=64)] = ()
+    """Those that would know if its site had been replaced (doubt.py). It names none if an operator
+    vouches for the site, or if it runs an earlier release."""
+    witness_ns: _Number = 0
+    """The last `current_ns` that this process has heard from a witness without doubt."""
 
 
 class Seal(Question, tag="seal", frozen=True):
@@ -164,10 +169,14 @@ class Activity(Struct, frozen=True):
     event_ns: _Number = 0
     """The last event that any node has reported."""
     pledge: Pledge = Pledge()
+    current_ns: _Number = 0
+    """When the witness has last stored this record without doubt; 0 if it is a copy."""
+    birthmark: bytes = b""
+    """That of the file into which the witness has written it; empty from an earlier release."""
 
 
 class Facts(Struct, frozen=True, omit_defaults=True):
-    """The answer to every question. The witness has only the first seven fields."""
+    """The answer to every question. The witness has only the first eight fields."""
 
     cluster_id: _Name = ""
     fence_epoch: _Number = 0
@@ -180,6 +189,8 @@ class Facts(Struct, frozen=True, omit_defaults=True):
     """None from a node, and from the witness of an earlier release."""
     lease_left_s: _Seconds = 0.0
     """The time until all leases that it has granted have expired."""
+    has_doubt: bool = False
+    """Whether the witness may have missed a change of the active site (doubt.py)."""
     site: _Name = ""
     site_nodes: tuple[int, ...] = ()
     """The nodes of its site, as far as its log knows them."""

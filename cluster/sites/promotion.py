@@ -21,6 +21,7 @@ from msgspec.structs import replace
 from replicated_exchange.cluster.identity import listed, nodes_text
 from replicated_exchange.cluster.membership import Promotion, Safety
 from replicated_exchange.cluster.new_history import term_after_rescue
+from replicated_exchange.cluster.sites import doubt
 from replicated_exchange.cluster.sites.fence import EPOCH_STEP, WITNESS
 from replicated_exchange.cluster.sites.later_history import later_events, later_site, utc_text
 from replicated_exchange.cluster.sites.link import Answer
@@ -129,6 +130,8 @@ def promote(
     best = max(_facts(seen, own).values(), key=completeness)
     if loss := _known_loss(best, {key: one for key, one in everyone.items() if key not in own}):
         say(f"LOST: {loss}")
+    if everyone.get(WITNESS, Facts()).has_doubt:
+        say(f"WARNING: {doubt.CAUSE}. Ensure that no other site has a later log")
     confirm(best)
 
     lease_s = request.safety.lease_s if request.safety else 0.0

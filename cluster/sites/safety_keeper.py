@@ -52,6 +52,8 @@ class Site(Protocol):
     def has_stored_members(self) -> bool: ...
     @property
     def has_taken_orders(self) -> bool: ...
+    @property
+    def is_doubted(self) -> bool: ...
     def site_of(self, member: Member) -> str: ...
     def rival(self) -> Facts | None: ...
     def lacks_lease(self) -> bool: ...
@@ -139,7 +141,7 @@ class SafetyKeeper:
             raise ValueError("the settings have changed meanwhile: see `exchange site show`")
         if (rival := self._site.rival()) is not None:
             raise ValueError(safety.rival_text(rival.fence_site, rival.fence_epoch))
-        if core.raft.applied_index == core.raft.journal.last_index and core.waits_for:
+        if core.raft.applied_index == core.raft.journal.last_index and self._is_outdated:
             raise ValueError(core.waits_for)
         if swaps := self._swaps(question):
             self._check_swap(question)
@@ -159,6 +161,11 @@ class SafetyKeeper:
         if swaps or values != core.members.current.safety:
             self._order = _Order(core.term, question, certificate, bool(obstacles))
             self.tick()
+
+    @property
+    def _is_outdated(self) -> bool:
+        """A witness in doubt counts as one that does not answer: a forced change is possible."""
+        return bool(self._core.waits_for) and not self._site.is_doubted
 
     def _swaps(self, question: SetSafety) -> bool:
         return question.waiting_site not in ("", self._site.waiting_site)
@@ -252,7 +259,7 @@ class SafetyKeeper:
         reason = f"{question.reason} (forced)".lstrip() if order.is_forced else question.reason
         if core.is_ready:
             self._submit(new, question.operator, reason, order.certificate)
-        elif not (raft.has_stopped or core.waits_for):
+        elif not (raft.has_stopped or self._is_outdated):
             self._propose(change_command(new, question.operator, reason, order.certificate))
 
     def _with(self, values: safety.Values) -> Membership:

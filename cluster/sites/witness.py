@@ -53,8 +53,8 @@ def reading_text(site: str) -> str:
 class Witness:
     """Raises JournalError if a file is damaged or belongs to another exchange.
 
-    A witness without a file may have lost it. So it grants nothing for the length of a lease, in
-    which the site that takes orders reports its promotion and hand-over."""
+    A witness without a file may have lost it. So it grants nothing for the length of a lease, and
+    then only once it knows the active site (doubt.py)."""
 
     def __init__(
         self,
@@ -90,6 +90,7 @@ class Witness:
             self._allow(question.logged_lease_s)
         if isinstance(question, Renew):
             granted_s = self._grant(question)
+            self.active.write_if_due()
         elif isinstance(question, Seal):
             self._seal(question)
         elif not isinstance(question, Look):
@@ -99,7 +100,9 @@ class Witness:
     def _facts(self, granted_s: float = 0.0) -> Facts:
         grantor, fence = self.grantor, self.grantor.fence
         leases = grantor.wait_s, granted_s, self.active.now, grantor.lease_left_s
-        return Facts(self._cluster_id, fence.epoch, fence.site, *leases)
+        return Facts(
+            self._cluster_id, fence.epoch, fence.site, *leases, self.active.doubt is not None
+        )
 
     def _seal(self, question: Seal) -> None:
         site, facts = question.site, self._facts()
@@ -113,6 +116,7 @@ class Witness:
         self.grantor.seal(self._cluster_id, question.epoch, site)
         if not question.is_automatic:
             self.active.void_pledge()  # the nodes must not finish it with other options
+            self.active.end_doubt()
         logger.warning("site %s is recorded as the active site of epoch %d", site, question.epoch)
 
     def _allow(self, lease_s: float) -> None:
@@ -132,14 +136,20 @@ class Witness:
         promotion, granted_s = (self._cluster_id, question.epoch, question.site), 0.0
         self.grantor.learn(*promotion)
         self.active.learn(question)
+        self.active.weigh(question)
         if question.pledge is not None and question.epoch == self.grantor.fence.epoch:
             self.active.take_pledge(question.pledge)
         if not question.lease_s:
             return 0.0
-        if self.active.permits(question):
+        # A witness that has forgotten a promotion may have given its epoch to another site too.
+        if self.active.permits(question) and not self._is_of_rival(question):
             granted_s = self.grantor.grant(*promotion, question.lease_s)
         if granted_s:
             self.active.granted(question, granted_s)
         self.leases += bool(granted_s)
         self.refusals += not granted_s
         return granted_s
+
+    def _is_of_rival(self, question: Renew) -> bool:
+        fence = self.grantor.fence
+        return 0 < question.epoch == fence.epoch and question.site != fence.site

@@ -26,6 +26,7 @@ from replicated_exchange.cluster.server.http_server import HttpServer
 from replicated_exchange.cluster.server.limited_log import LimitedLog
 from replicated_exchange.cluster.server.tls import Listener, is_node, server_context
 from replicated_exchange.cluster.settings import Address, TlsSettings
+from replicated_exchange.cluster.sites import doubt
 from replicated_exchange.cluster.sites.later_history import named_site
 from replicated_exchange.cluster.sites.messages import (
     ONLY_NODES,
@@ -151,6 +152,7 @@ class WitnessServer:
             "event_seq": active.event_seq,
             "may_promote_itself": active.pledge.site,
             "wait_s": round(witness.wait_s, 1),
+            "knows_active_site": witness.active.doubt is None,
             "leases": witness.leases,
             "refusals": witness.refusals,
         }
@@ -158,6 +160,8 @@ class WitnessServer:
     async def _readiness(self, request: web.Request) -> web.Response:
         if wait_s := self._witness.wait_s:
             return readiness(f"earlier leases may be valid for another {wait_s:.1f} s")
+        if self._witness.active.doubt is not None:
+            return readiness(f"{doubt.CAUSE}. It waits for the nodes of both sites")
         return readiness("")
 
     async def _status(self, request: web.Request) -> web.Response:

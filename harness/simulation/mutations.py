@@ -34,6 +34,7 @@ from replicated_exchange.cluster.replica import Replica
 from replicated_exchange.cluster.sites import automatic, promotion, safety, second_disks, witness
 from replicated_exchange.cluster.sites import member as site_member
 from replicated_exchange.cluster.sites.activity import ActiveSite
+from replicated_exchange.cluster.sites.doubt import Doubt
 from replicated_exchange.cluster.sites.fence import Grantor, Lease
 from replicated_exchange.cluster.sites.member import SiteMember
 from replicated_exchange.cluster.sites.pledges import Pledges
@@ -820,6 +821,7 @@ SITES = (
         ActiveSite,
         "__init__",
         edited("self._listens_until_s = until_s"),
+        also=((Doubt, "ends_with", always(True)),),
     ),
     _of_sites(
         "sites: a later history needs force",
@@ -841,7 +843,10 @@ SITES = (
         Grantor,
         "_write",
         edited("write_fence(", "fence.epoch or write_fence("),
-        also=((ActiveSite, "__init__", edited("FILE.read(disk, directory)", "None")),),
+        also=(
+            (ActiveSite, "__init__", edited("FILE.read(disk, directory)", "None")),
+            (Doubt, "ends_with", always(True)),
+        ),
     ),
     _of_sites(
         "sites: an epoch is given once",
@@ -870,6 +875,7 @@ SITES = (
         Witness,
         "__init__",
         edited("Fence(cluster_id)", "Fence(cluster_id, is_settled=True)"),
+        also=((Doubt, "ends_with", always(True)),),
     ),
     _of_sites(
         "sites: a lease counts from the question",

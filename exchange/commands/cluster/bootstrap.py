@@ -26,9 +26,14 @@ def bootstrap(config: Config, yes: bool) -> None:
     Voters with empty or copied folders wait for every observer and for the witness, because these
     may have the only log of the exchange. This command ends that wait. It changes nothing if any
     of them, or a folder on a voter's machine, is known to have a log.
+
+    A witness with an empty or old folder waits for the other site, which may have taken over. This
+    command ends that wait too. First ensure that the other site has not been promoted.
     """
     statuses = on_nodes(config, admin.ask_each, "status", _ASK_S, only_voters=True)
-    if silent := [str(each) for each in statuses.values() if type(each) is not dict]:
+    silent = [str(each) for each in statuses.values() if type(each) is not dict]
+    statuses = {node: each for node, each in statuses.items() if type(each) is dict}
+    if silent and not any(each.get("can_bootstrap") for each in statuses.values()):
         raise Failed(f"all voters must answer: {'; '.join(silent)}. Nothing was changed")
     waiting = {node: why for node, each in statuses.items() if (why := each.get("waits_for"))}
     if not waiting:

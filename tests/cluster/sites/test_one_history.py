@@ -369,3 +369,40 @@ async def test_a_restore_at_the_second_site_names_the_promotion_that_it_needs(tm
         assert not answers[4][0], "the destinations must wait for confirm-restore"
         await east.spawn_all()
         await until_ready(east, west)
+
+
+@pytest.mark.parametrize("folder", ["empty", "old"])
+async def test_a_witness_that_has_forgotten_a_promotion_gives_no_lease(tmp_path, net, folder):
+    async with sites(tmp_path, net) as (east, west, witness):
+        put_back = await keep_folders(witness)
+        await east.destroy()
+        await run(west, "promote", "--yes")
+        net.cut(SITES_APART, ("west", "witness"))
+        await restart(witness, put_back if folder == "old" else shutil.rmtree, 0)
+        await east.spawn_all()
+        await asyncio.sleep(5)
+        assert await takes_no_orders(east)
+        assert "until most nodes of site west reach it" in await run(east, "status", code=4)
+
+        net.cut(SITES_APART)
+        await asyncio.sleep(4)
+        await act(west)
+        assert "knows the promotion" in await run(east, "bootstrap", "--yes", code=1)
+        assert await takes_no_orders(east)
+
+
+async def test_the_last_site_outlasts_its_witness_and_is_vouched_for_at_a_new_one(tmp_path, net):
+    async with sites(tmp_path, net) as (east, west, witness):
+        await asyncio.gather(west.destroy(), witness.destroy())
+        await asyncio.sleep(3)
+        await restart(witness, lambda _: None, 4)
+        await act(east)
+
+        await restart(witness, shutil.rmtree, 4)
+        assert "`exchange cluster bootstrap`" in await run(east, "status", code=4)
+        await east.kill("node-3")
+        assert "no longer waiting for site west" in await run(east, "bootstrap", "--yes")
+        await asyncio.sleep(2)
+        await act(east)
+        await restart(witness, shutil.rmtree, 4)
+        await run(east, "status", code=4)  # the operator's word has counted once
