@@ -589,6 +589,11 @@ class ClusterClient:
         return None if self._leader is None else self._leader.node_id
 
     @property
+    def incarnation(self) -> int:
+        """Tells this client from all others of its name."""
+        return self._incarnation
+
+    @property
     def may_follow(self) -> bool | None:
         """While the client claims its name: True if another process holds it, False if the claim
         is not accepted, and None while no leader has said either."""

@@ -133,9 +133,12 @@ class Notes:
 
     async def _list(self, node_id: int) -> list[Heading] | None:
         try:
-            return [heading_of(each) for each in await self._ask(node_id, "list")]
+            listed = [heading_of(each) for each in await self._ask(node_id, "list")]
         except (*_FAILURES, TypeError):
             return None
+        if not any(each.site == self.site for each in listed):  # the node has restarted
+            self._due_s.pop(node_id, None)
+        return listed
 
     async def _give(self, node_id: int) -> None:
         self._due_s[node_id] = system.monotonic() + REPEAT_S

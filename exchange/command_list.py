@@ -268,6 +268,7 @@ COMMANDS = {
     "recovery save-keys": ("replicated_exchange.exchange.commands.recovery.keys", "Save the keys that no backup has."),
     "recovery set-aside": ("replicated_exchange.exchange.commands.recovery.set_aside", "Show what a folder holds, and move it to DATA/aside."),
     "recovery skip-gap": ("replicated_exchange.exchange.commands.recovery.skip_gap", "Let the post-trade process skip events that it cannot read."),
+    "recovery take-over": ("replicated_exchange.exchange.commands.recovery.take_over", "Let a spare serve although its state may be old."),
     "recovery verify": ("replicated_exchange.exchange.commands.cluster.inspection", "Check a backup, a data folder, or a part of one."),
     "report": ("replicated_exchange.exchange.commands.records.report", "List and sum the orders and trades of any period."),
     "report executions": ("replicated_exchange.exchange.commands.records.report", "List executions (one side of a trade each), with liquidity and fee."),

@@ -162,6 +162,11 @@ KINDS: Final = (
         tuple(f"{folder}/site-epoch" for folder in _FIX),
         *_TRANSIENT,
     ),
+    Kind(
+        "the last clients in the log that the file of a FIX gateway with a spare has had",
+        tuple(f"{folder}/agreed*" for folder in _FIX),
+        *_TRANSIENT,
+    ),
     Kind("snapshots", ("node-*/snapshots/*.snapshot",), Format.OF_NODE, *_LOG),
     Kind("events", ("node-*/events/events-*.evt",), Format.OF_NODE, *_LOG),
     Kind("feed messages", ("node-*/itch/itch-*.messages",), Format.OF_NODE, *_LOG),

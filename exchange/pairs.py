@@ -6,6 +6,7 @@ from __future__ import annotations
 import asyncio
 import re
 from collections.abc import Callable, Iterable, Mapping
+from pathlib import Path
 
 from replicated_exchange.cluster.spares import IS_READY, WAITS
 from replicated_exchange.exchange.config.file import Config
@@ -55,6 +56,16 @@ def is_served(config: Config, process: Process, reasons: Reasons) -> bool:
 def holds_name(reason: str) -> bool:
     """Whether a process with this reason is the one of its pair that serves, ready or not."""
     return reason != "no answer" and not reason.startswith((WAITS, WAITS_FOR_SITE))
+
+
+def consent_path(config: Config, process: Process) -> Path:
+    """While this empty file exists, a process may take over with a state that may be old."""
+    return config.data_dir / "run" / f"{process.name}.take-over"
+
+
+def consent_text(process: Process) -> str:
+    """Ends each reason that an operator can override."""
+    return f"run `exchange recovery take-over {process.name}` on its machine"
 
 
 def doubted_in(metrics: str) -> int:

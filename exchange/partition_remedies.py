@@ -9,7 +9,7 @@ from typing import Final
 _VERBS: Final = (
     *("reset", "restore", "recovery (?:confirm-restore|(?:end-)?quarantine|rescue|set-aside)"),
     *("cluster (?:bootstrap|nodes|snapshot)", "clearing (?:accept-gap|rebuild)"),
-    "records store rebuild",
+    *("records store rebuild", "recovery take-over"),
 )
 _COMMAND: Final = rf"`exchange (?![^`]*--partition)(?:{'|'.join(_VERBS)})(?: [^`]*)?(?=`)"
 

@@ -14,8 +14,9 @@ from replicated_exchange.exchange.config.process_table import POST_TRADE, Proces
 from replicated_exchange.exchange.data_files import POST_TRADE_FOLDERS, SERVED_MARK
 from replicated_exchange.exchange.http_client import CONNECT_ERRORS, get_json
 
-STANDBY_PATH: Final = "/standby"
-"""In place of /status, while the process waits."""
+WAITING_PATH: Final = "/standby"
+WAITING_PATHS: Final = ("/waiting", WAITING_PATH)
+"""In place of /status, while the process waits. Commands ask the one that every release has."""
 _TIMEOUT_S: Final = 1.0
 
 
@@ -53,7 +54,7 @@ def of_serving(config: Config) -> Config:
 
 async def _follows(process: Process) -> bool:
     with suppress(*CONNECT_ERRORS, ValueError):
-        return bool(await get_json(process.http, STANDBY_PATH, _TIMEOUT_S))
+        return bool(await get_json(process.http, WAITING_PATH, _TIMEOUT_S))
     return False
 
 
@@ -68,5 +69,5 @@ def has_records(folder: Path) -> bool:
 
 def _recency(folder: Path) -> tuple[int, bool]:
     with suppress(OSError, ValueError):
-        return int((folder / SERVED_MARK).read_bytes()), True
+        return int((folder / SERVED_MARK).read_bytes().partition(b" ")[0]), True
     return 0, has_records(folder)

@@ -124,6 +124,9 @@ class BaseOrderEntry(ABC, Generic[Settings]):
         """Serve these clients, which include the present ones. `wanted` are the settings of the
         file; `past` may go beyond `last_event_seq`. Raises Refused before it changes anything."""
 
+    async def share_clients(self) -> None:
+        """Wait until a spare can know the present clients. Raises Refused."""
+
     @abstractmethod
     def log_out_removed(self, name: str) -> None:
         """End the connections of a client that has just joined `removed`."""

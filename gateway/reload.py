@@ -63,13 +63,15 @@ class Reloader:
 
     async def reload(self, only_removes: bool = False) -> dict[str, list[str]]:
         """Take the file's clients and return the Changes. Raises Refused, and has then changed
-        nothing, except that the clients that a valid file lacks are removed."""
+        nothing, except that the clients that a valid file lacks are removed. If only the record
+        for a spare fails, the gateway has taken all."""
         entry = self._order_entry
         async with self._one_at_a_time:
             wanted = await asyncio.to_thread(self._read)
             if entry.is_abandoned:
                 raise Refused("the gateway is stopping")
             removed = self._remove(wanted)
+            await entry.share_clients()
             if only_removes:
                 return Changes([], [], removed, [])._asdict()
             clients, changes = _merge(entry.settings, wanted, entry.clients_field)
@@ -86,6 +88,7 @@ class Reloader:
                 self._cluster.follow([*self._followed], entry.queue_capacity)
             back = [name for name in getattr(wanted, entry.clients_field) if name in entry.removed]
             entry.removed.difference_update(back)
+            await entry.share_clients()
         changes.added.extend(back)
         logger.info("reloaded: added %s, changed %s", changes.added, changes.changed)
         for sentence in changes.needs_restart:
@@ -176,7 +179,7 @@ def _merge(running: Any, wanted: Any, field: str) -> tuple[dict[str, Any], Chang
 
 def _with_credentials(running: Any, wanted: Any) -> Any:
     """A client with the wanted credentials, and a drop copy with the wanted sessions."""
-    keys = (*_CREDENTIALS, "copies_of")
+    keys = (*_CREDENTIALS, "copies_of", "copies_by_default")
     taken = {key: getattr(wanted, key) for key in keys if hasattr(wanted, key)}
     return dataclasses.replace(running, **taken)
 

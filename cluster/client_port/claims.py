@@ -9,12 +9,13 @@ Time is counted in ticks, so a leader that was paused blames no holder for its o
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Final, Generic, Protocol, TypeVar
 
-from replicated_exchange.cluster.codec import Claim
+from replicated_exchange.cluster.codec import CLAIMED, Claim
 from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.replica import ClientRecord
 from replicated_exchange.cluster.runtime import Runtime, Timer
 
 _TICK_S: Final = 0.1
@@ -25,6 +26,11 @@ _LEFT_TICKS: Final = 3
 _DEFERRED_TICKS: Final = 20
 
 logger = system.logger(__name__)
+
+
+def last_holders(clients: Mapping[str, ClientRecord]) -> list[tuple[str, int]]:
+    """Each name that has last gone to a claimant, and the incarnation of that process."""
+    return [(name, one.incarnation) for name, one in clients.items() if one.incarnation & CLAIMED]
 
 
 class Claimant(Protocol):

@@ -17,6 +17,7 @@ from replicated_exchange.cluster.access import (
     operators_among,
     recorders_among,
 )
+from replicated_exchange.cluster.client_port.claims import last_holders
 from replicated_exchange.cluster.client_port.long_answers import Steps
 from replicated_exchange.cluster.client_port.port import ClientPort
 from replicated_exchange.cluster.codec import safe_repr
@@ -501,6 +502,7 @@ _READS: Final[dict[str, Callable[[Node], Any]]] = {
     "recorders": lambda node: recorders_among(node.core.grants),
     "audit": lambda node: node.core.replica.audit(),
     "losses": lambda node: losses_of(node.core.replica.membership, node.core.replica.actions),
+    "holders": lambda node: last_holders(node.core.replica.clients),
     "timings": lambda node: {name: each.counted[1] for name, each in node.core.timings.items()},
     "commits": lambda node: list(node.core.applier.recent_commits),
     "cpu": lambda node: list(node.core.leadership.recent_cpu),

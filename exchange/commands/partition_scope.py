@@ -33,7 +33,7 @@ _NEEDS_ONE: Final = {
 _OF_ONE: Final = (
     *("cluster nodes list", "cluster snapshot", "cluster hash", "cluster bootstrap"),
     *("cluster transfer-leader", "cluster kill-leader", "market tape"),
-    *("recovery rescue", "recovery set-aside"),
+    *("recovery rescue", "recovery set-aside", "recovery take-over"),
     *("audit keys", "audit checkpoint", "records events read", "records events range"),
     "compliance alerts run",
     *(f"records history {name}" for name in ("list", "download", "replay")),

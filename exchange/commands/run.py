@@ -92,6 +92,9 @@ def up(
     processes are ready. If one of them fails to start, all are stopped again. It does not wait for
     `exchange recovery confirm-restore`, but names it; the JSON then has "unconfirmed".
 
+    If the exchange runs already, the command starts the processes that have ended, and returns when
+    they are ready.
+
     After a stop of four days it warns how much time has passed. After 90 days it asks whether the
     clock is right, but only on a terminal and without --json.
 
@@ -101,7 +104,7 @@ def up(
     "ready".
 
     With [sites] it runs the processes of sites.here. While the other site takes the orders, it
-    reports "standby" and waits.
+    reports that this is the waiting site, in JSON as the event "standby".
     """
     if sys.platform != "linux":
         raise click.UsageError(
@@ -115,6 +118,8 @@ def up(
         end_with_parent(supervised)
     named = options.named_partition()
     partitions = lifecycle.chosen_partitions(config, named)
+    if supervised is None and not in_background and _start_ended(partitions, timeout_s, as_json):
+        return 0
     pids = {
         each.full_name(process.name): running_pid(each, process.name)
         for each in partitions
@@ -182,6 +187,20 @@ def start_restored(config: Config, *, restarts: bool) -> None:
     _check_time(partitions, may_ask=False)
     flags = [] if named is None else ["--partition", str(named)]
     _start_detached(config, [*flags, *["--restart"] * restarts], _START_S)
+
+
+def _start_ended(partitions: list[Config], timeout_s: int, as_json: bool) -> bool:
+    """Return whether an `exchange up` runs, and has started any process again."""
+    from replicated_exchange.exchange.roll.platform import RollStopped
+    from replicated_exchange.exchange.supervision import announcements
+    from replicated_exchange.exchange.supervision.ended import start_ended
+
+    with options.reraised(RollStopped, Failed):
+        pids = start_ended(partitions, timeout_s)
+    emit = announcements.as_json if as_json else partial(announcements.as_sentences, partitions[0])
+    for name, pid in pids.items():
+        emit({"event": "restarted", "process": name, "pid": pid, "restarts": 1})
+    return bool(pids)
 
 
 def _check_time(partitions: list[Config], *, may_ask: bool) -> None:

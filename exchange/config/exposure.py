@@ -227,7 +227,7 @@ def _at_other_ports(config: Config, servers: list[_Server]) -> Iterator[Finding]
     has_drop_copy = any(server.key == "drop_copy" for server in servers)
     for reader in config.drop_copy_sessions if has_drop_copy else ():
         # If both were forgotten, a broker sees the orders of its competitors.
-        if not (reader.sessions or reader.firms):
+        if reader.names_nothing:
             yield Finding(
                 f"drop_copy_sessions.{reader.comp_id}.sessions is empty, so it reads the "
                 'reports of all firms; list the sessions, or write ["*"] if that is intended'

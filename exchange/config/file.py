@@ -75,6 +75,7 @@ from replicated_exchange.exchange.config.text_file import read_text_file, toml_p
 from replicated_exchange.exchange.config.trading_day import TradingDaySection, check_trading_day
 from replicated_exchange.exchange.config.tuning import Tuning, check_tuning
 from replicated_exchange.exchange.data_files import NO_ROUTER, SPARE_RECORDS
+from replicated_exchange.gateway.fix.drop_copy_scope import NAMES_NOTHING
 from replicated_exchange.gateway.fix.session_layer.settings import FixSessionSettings
 from replicated_exchange.gateway.http.access_files import AccessLogSettings
 from replicated_exchange.gateway.ouch.settings import OuchUserSettings
@@ -287,7 +288,7 @@ class Config:
         """The sessions whose reports a drop copy has."""
         customers = [users.ALL_WEB_SESSIONS] * self.signup.is_enabled  # the file has none of them
         groups = {EVERYBODY: self.sessions, ALL_WEB_SESSIONS: [*self.web_sessions, *customers]}
-        given = reader.sessions if reader.sessions or reader.firms else (EVERYBODY,)
+        given = (EVERYBODY,) if reader.names_nothing else reader.sessions
         named = [groups.get(name, (name,)) for name in given]
         if reader.firms:
             own = {each.account: None for each in self.accounts if each.firm in reader.firms}
@@ -874,6 +875,8 @@ def _check_clients(config: Config) -> None:
         where = f"drop_copy_sessions.{reader.comp_id}"
         if reader.comp_id in sessions:
             raise ConfigError(where, "a trading session has the same name", "RISK1")
+        if reader.names_nothing and config.fix.explicit_drop_copies:
+            raise ConfigError(where, NAMES_NOTHING, f'firms = ["{min(firms, default="FIRM1")}"]')
         for name in reader.firms:
             if name not in firms:
                 problem = f"{name!r} is not the firm of an account in [[accounts]]"

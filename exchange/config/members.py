@@ -99,13 +99,17 @@ class DropCopySessionSection(FixClientSettings):
     Set `version`: the copies of a day are stored in it before the first Logon."""
 
     sessions: Annotated[tuple[str, ...], NAMES] = ()
-    """FIX sessions and OUCH users whose reports it reads; ["*"] means those of all firms. Always
-    set it: [], the default, also means all firms, and each start warns of that. "web-ACC1" adds
-    the orders of an account's web users, and "web-*" those of all accounts in this file. With
+    """FIX sessions and OUCH users whose reports it reads; ["*"] means those of all firms. A new
+    session needs this key or `firms` (see fix.explicit_drop_copies). "web-ACC1" adds the orders of
+    an account's web users, and "web-*" those of all accounts in this file. With
     [sign-up](signup.md), "web-*" also has those of every other account."""
     firms: Annotated[tuple[str, ...], NAMES] = ()
     """Firms whose reports it reads: all sessions of their accounts, the web's included. With
     `firms`, an empty `sessions` adds nothing. It has no account that a sign-up has opened."""
+
+    @property
+    def names_nothing(self) -> bool:
+        return not (self.sessions or self.firms)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -373,7 +373,9 @@ def drop_copy_settings(config: Config, *, is_spare: bool = False) -> FixGatewayS
     """Settings of the drop copy gateway. It may have no sessions left when it is reloaded."""
     readers = {
         name: FixSessionSettings(
-            **_same(FixSessionSettings, item), copies_of=config.copied_by(item)
+            **_same(FixSessionSettings, item),
+            copies_of=config.copied_by(item),
+            copies_by_default=item.names_nothing,
         )
         for name, item in config.served(kinds.DROP_COPY).items()
     }

@@ -57,7 +57,7 @@ class Seen(NamedTuple):
     """The reason that each of these processes gives."""
     builds: dict[str, dict[str, str]]
     """The labels of exchange_build_info by process."""
-    standby: dict[str, Any] | None = None
+    waiting_records: dict[str, Any] | None = None
     """The status of the post-trade process, if this site waits."""
     files: Comparison = Comparison(unknown="no node answers")
     pairs: list[PairStatus] | None = None
@@ -97,7 +97,7 @@ async def _look(machine: Machine) -> Seen:
         {node: str(answer) for node, answer in answers.items() if node not in statuses},
         not_ready({each.name: why for each, why in zip(others, reasons, strict=True)}),
         {each.name: one for each, one in zip(config.processes(), builds, strict=True) if one},
-        await _standby(machine, statuses),
+        await _waiting_records(machine, statuses),
         await compare_sites(config),
         await _pairs(machine, statuses),
     )
@@ -110,7 +110,7 @@ async def _pairs(machine: Machine, statuses: Statuses) -> list[PairStatus] | Non
     return await pair_statuses(machine.config, leader.get("clients_with_spare", ()))
 
 
-async def _standby(machine: Machine, statuses: Statuses) -> dict[str, Any] | None:
+async def _waiting_records(machine: Machine, statuses: Statuses) -> dict[str, Any] | None:
     here, address = machine.config.sites.here, machine.config.addresses.posttrade
     newest: Any = max(statuses.values(), key=lambda one: one.get("event_seq", 0), default={})
     if address is None or not here or newest.get("active_site", here) == here:
@@ -149,7 +149,7 @@ def judge(machine: Machine, seen: Seen) -> Iterator[Check]:
     yield _versions(seen)
     yield _calendar(machine, seen.statuses.get(leader or 0, {}))
     yield from sites.checks(machine, seen.statuses)
-    yield sites.records(seen.standby)
+    yield sites.records(seen.waiting_records)
     yield sites.files(seen.files)
 
 

@@ -69,12 +69,12 @@ def checks(machine: Machine, statuses: Statuses) -> Iterator[Check]:
         yield skipped("peers.settings", "the release of the nodes does not report them")
 
 
-def records(standby: dict[str, Any] | None) -> Check:
-    """`standby` is the status of the post-trade process of a waiting site."""
+def records(waiting: dict[str, Any] | None) -> Check:
+    """`waiting` is the status of the post-trade process of a waiting site."""
     name = "peers.records"
-    if standby is None:
+    if waiting is None:
         return skipped(name, "this file has no post-trade process that waits for its site")
-    lines = post_trade_lines(standby)
+    lines = post_trade_lines(waiting)
     remedy = (
         "Fix that before a promotion: see 'Records at the waiting site' in "
         "docs/reference/disaster-recovery.md."

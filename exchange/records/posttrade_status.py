@@ -12,7 +12,7 @@ from replicated_exchange.exchange.config.process_table import POST_TRADE
 from replicated_exchange.exchange.config.sites import waiting_text
 from replicated_exchange.exchange.http_client import readiness
 from replicated_exchange.exchange.records.lags import lag_text
-from replicated_exchange.exchange.serving_records import STANDBY_PATH, first_answer
+from replicated_exchange.exchange.serving_records import WAITING_PATH, first_answer
 
 _TIMEOUT_S = 1.0
 
@@ -27,7 +27,7 @@ async def post_trade_status(
     """The /status of the process that serves. A part that waits reads no events and so does not
     know its lag, which is then taken from `last_event_seq`, the last event of the nodes, and their
     `gaps`. The same holds for each part at a site that `waits`, whose nodes may be behind."""
-    found = await first_answer(config, STANDBY_PATH if waits else "/status")
+    found = await first_answer(config, WAITING_PATH if waits else "/status")
     if found is None or "parts" not in found[1]:
         return {"reachable": False, "http": str(config.addresses.posttrade), "parts": {}}
     address, parts = found[0].http, found[1]["parts"]

@@ -17,10 +17,10 @@ Event = dict[str, Any]
 
 _TITLES: Final = {WEB: "Trading page", OPERATIONS: "Operations page", FIX: "FIX", OUCH: "OUCH"}
 _SENTENCES: Final = {
-    "standby": "Site {site} is on standby. The other site takes the orders.",
+    "standby": "Site {site} is the waiting site. The other site takes the orders.",
     "process_ready": "{process} is ready.",
     "restarted": "{process} was started again.",
-    "rolled": "{process} was restarted by `exchange cluster roll`.",
+    "rolled": "{process} was restarted on request.",
     "added": "{process} was added.",
     "removed": "{process} was removed.",
     "stopped": "The exchange has stopped. Its data is kept.",

@@ -102,15 +102,29 @@ def drop_copy_gateway(config: Config, process: Process) -> Factory:
     """Copies of reports over FIX."""
     from replicated_exchange.gateway.fix.server import FixGateway, Purpose
 
+    _check_new_readers(config, process)
     return _with_stores(config, process, partial(FixGateway, purpose=Purpose.DROP_COPY))
+
+
+def _check_new_readers(config: Config, process: Process) -> None:
+    """A session is new if the folder has only the stores of others. That shows nothing where
+    another process may have served it. Raises ConfigError."""
+    from replicated_exchange.gateway.fix.drop_copy_scope import unasked_problem
+    from replicated_exchange.gateway.fix.session_layer.store import store_path
+
+    own = settings.session_gateway_settings(config, process)
+    if any(own.data_dir.glob("*.store")) and not (own.has_spare or config.sites.of_nodes):
+        stored = [name for name in own.sessions if store_path(own.data_dir, name).exists()]
+        if problem := unasked_problem(own.sessions, stored):
+            raise ConfigError(FILE_NAME, problem)
 
 
 def _with_stores(config: Config, process: Process, gateway: Callable[..., Service]) -> Factory:
     from replicated_exchange.exchange.wiring.failover.fix_spare import (
         GatewayWithSpare,
         uses_the_log,
-        watch_file,
     )
+    from replicated_exchange.exchange.wiring.failover.present_clients import PresentClients
     from replicated_exchange.exchange.wiring.notes import notes_of
 
     read = partial(settings.session_gateway_settings, process=process)
@@ -125,9 +139,10 @@ def _with_stores(config: Config, process: Process, gateway: Callable[..., Servic
     single = _reloadable(config, process, with_notes, read)
     client = partial(_cluster_client(config, process), fills_gaps=True)
     reread = partial(reread_settings, config, process, read)
-    paired = partial(
-        GatewayWithSpare, config, process, client, reread, single, watch_file(config.source)
-    )
+    if not uses_the_log(config, process):
+        return single
+    clients = PresentClients(config, process, reread)
+    paired = partial(GatewayWithSpare, config, process, client, clients, single)
     return lambda: paired() if uses_the_log(config, process) else single()
 
 

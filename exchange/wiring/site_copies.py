@@ -18,7 +18,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import sqlite3
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Collection
 from functools import partial
 from typing import Final, NamedTuple
 
@@ -74,10 +74,6 @@ _BEHIND: Final = (
     "the other site or the spare lacks more %s than one copy holds. The rest follows while its "
     "post-trade process runs, and a disaster would lose it until then"
 )
-_UNCOMPARED: Final = (
-    "all nodes have restarted, and the other post-trade process has not reported since. If it has "
-    "served meanwhile, its changes to the %s are missing until it runs: start it"
-)
 
 logger = system.logger(__name__)
 
@@ -114,6 +110,8 @@ class _Notifications:
         self._database = Database(config.records_dir / FILE_NAME)
         self._own: Progress | None = None
         self._others: dict[str, _Label] = {}
+        self._present: Collection[str] = ()
+        """The others whose notes the nodes had in the last round."""
         self._changed_s: dict[str, float] = {}
         self._merged: dict[str, int] = {}
         self._restart_from_s, self._leads_s = float("-inf"), 0.0
@@ -146,6 +144,7 @@ class _Notifications:
                 self._restart_from_s = now_s + _RETRY_S
                 await self._merge(found[party], is_later=False)
                 self._restart_from_s = system.monotonic() + _NEXT_MERGE_S
+        self._present = _labels(found).keys()
         await self.offer(facts, is_serving=is_serving)
         return True
 
@@ -178,6 +177,19 @@ class _Notifications:
         has_no_source = bool(self._others) and self._later(own) is None
         return has_no_source or (self._has_all and own.received != LACKING)
 
+    @property
+    def is_compared(self) -> bool:
+        """Whether the nodes have the note of the process that may have served after this one. They
+        lose all notes when they restart together."""
+        if (own := self._own) is None or self._later(own) in self._present:
+            return own is not None
+        partner = _site_of(self._notes.site) + _OF_SPARE * (not self._process.is_spare)
+        if partner not in self._present:
+            return False
+        # A partner that returns with an empty folder cannot say what this copy has missed.
+        is_copy = has_served(own.newest) and turn_of(own.newest) > turn_of(own.stamp)
+        return not is_copy or bool(self._merged) or has_served(self._others[partner].newest)
+
     def awaits_final_copy(self, facts: Facts) -> bool:
         """Whether the site that has handed over has yet to offer its last changes."""
         if facts.site_epoch == facts.promotion_epoch or self._own is None:
@@ -188,9 +200,6 @@ class _Notifications:
         return label.site_epoch < facts.site_epoch if label.is_serving else not self._has_all
 
     async def start_serving(self) -> None:
-        has_spare = len(self._config.processes(POST_TRADE)) > 1
-        if has_spare and not self._others and self._own and has_served(self._own.newest):
-            logger.warning(_UNCOMPARED, NOTIFICATIONS)
         known = max((label.stamp for label in self._others.values()), default=0)
         await self._change(partial(other_site.start_turn, known=known), is_durable=True)
         self._lines, self._has_all, self._leads_s = b"", True, system.monotonic()
@@ -347,6 +356,13 @@ class SiteCopies:
         if own is None or (has_served_last if problem else own.is_complete):
             return ""
         return f"it lacks {NOTIFICATIONS} ({problem or 'they follow while the other process runs'})"
+
+    @property
+    def may_be_old(self) -> bool:
+        """Whether another process may have later notifications, unless this one has served last. A
+        file that cannot be used sends none."""
+        own = self._notifications
+        return own is not None and not own.is_compared and NOTIFICATIONS not in self._problems
 
     async def run(self) -> None:
         """Work until canceled."""

@@ -65,6 +65,7 @@ from replicated_exchange.gateway.fix.client_session import (
     Times,
 )
 from replicated_exchange.gateway.fix.connection import Connection, Output
+from replicated_exchange.gateway.fix.drop_copy_scope import unasked_problem
 from replicated_exchange.gateway.fix.inbox import Inbox
 from replicated_exchange.gateway.fix.receipts import Receipt, ReceiptFile
 from replicated_exchange.gateway.fix.redelivery import Redeliveries, Redelivery
@@ -316,6 +317,7 @@ class Recorder(Front, Protocol):
     def output(self) -> Output: ...
     def open_store(self, comp_id: str, path: Path) -> SessionStore: ...
     def on_clients_changed(self) -> None: ...
+    async def share_clients(self) -> None: ...
     def on_time(self) -> None: ...
 
 
@@ -477,6 +479,9 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
         past: list[PastEvent],
     ) -> None:
         """Serve these clients, and report the past events of new sessions. Raises Refused."""
+        earlier = {name for name, one in self.settings.sessions.items() if one.copies_by_default}
+        if problem := unasked_problem(wanted.sessions, earlier - self.removed):
+            raise Refused(problem)
         if wanted.partitions > self.settings.partitions:
             raise Refused(
                 f"the file has common sessions of {wanted.partitions} partitions, which the "
@@ -503,6 +508,10 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
                 times = self.times(time_ns, now_ns)
                 for session in self._audience[decode(event).owner]:
                     self.front.on_event(session, event_seq, event, times, is_past=True)
+
+    async def share_clients(self) -> None:
+        if self.recorder is not None:
+            await self.recorder.share_clients()
 
     def log_out_removed(self, name: str) -> None:
         if self.sessions[name].connection is not None:

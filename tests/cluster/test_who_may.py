@@ -265,6 +265,7 @@ MAY_ASK: Final = {
     "moved": {"operator", "page"},
     "part": {"operator", "page"},
     "account_rows": {"operator", "page"},
+    "holders": WITH_A_ROLE | {"node"},
     "recorders": WITH_A_ROLE | {"node"},
     "limit_shares": {"operator", "page"},
     "live_instruments": WITH_A_ROLE | {"node"},

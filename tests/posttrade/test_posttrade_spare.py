@@ -21,7 +21,6 @@ from replicated_exchange.cluster.machine.build import run_module
 from replicated_exchange.cluster.reader import EventReader
 from replicated_exchange.cluster.server.http_library import aiohttp
 from replicated_exchange.embedded.folders import folders_of
-from replicated_exchange.embedded.logs import log_path
 from replicated_exchange.exchange.config.keys import toml_text
 from replicated_exchange.exchange.config.process_table import POST_TRADE
 from replicated_exchange.exchange.config.settings import node_addresses
@@ -181,7 +180,7 @@ async def test_each_process_is_lost_in_turn_and_nothing_is_missing_or_doubled(tm
 
 
 @pytest.mark.embedded
-async def test_after_a_power_failure_an_older_file_is_reported_and_completed(tmp_path):
+async def test_after_a_power_failure_only_the_process_that_has_served_last_starts_alone(tmp_path):
     async with exchange_of_ann(tmp_path) as (exchange, ann, _):
         await exchange.whole_pair(FIRST)
         await exchange.kill(FIRST)
@@ -189,14 +188,45 @@ async def test_after_a_power_failure_an_older_file_is_reported_and_completed(tmp
         await ann.add_hook(exchange, "/later")
         for name in (SPARE, *NODES):
             await exchange.kill(name)
-        log = log_path(exchange.config, FIRST)
-        assert "its changes to the webhooks" not in log.read_text()
+        await exchange.start_only(*NODES)
+        exchange.spawn(FIRST)
+        await asyncio.sleep(6)
+        assert "may have later webhooks" in await exchange.output("status")
 
-        await exchange.start_only(*NODES, FIRST)
-        assert "its changes to the webhooks" in log.read_text()
+        for name in (FIRST, *NODES):
+            await exchange.kill(name)
+        await exchange.start_only(*NODES, SPARE)
         await ann.trade(exchange, 100, "AAPL")
-        exchange.spawn(SPARE)
         await ann.gets("/later", 100)
+        exchange.spawn(FIRST)
+        assert await exchange.whole_pair(FIRST) == (SPARE, FIRST)
+
+
+@pytest.mark.embedded
+@pytest.mark.parametrize("is_disk_lost", [False, True])
+async def test_a_deleted_webhook_returns_only_if_an_operator_accepts_that(tmp_path, is_disk_lost):
+    async with exchange_of_ann(tmp_path) as (exchange, ann, _):
+        await ann.add_hook(exchange, "/deleted")
+        await asyncio.sleep(3)
+        await exchange.kill(SPARE)
+        path = exchange.config.data_dir / "notifications/notifications.db"
+        with closing(sqlite3.connect(path)) as db, db:
+            db.execute("DELETE FROM destinations")
+        await (lose_with_folders(exchange, FIRST) if is_disk_lost else exchange.kill(FIRST))
+        for name in NODES:
+            await exchange.kill(name)
+        await exchange.start_only(*NODES)
+        for name in (SPARE, *[FIRST] * is_disk_lost):
+            exchange.spawn(name)
+        await asyncio.sleep(6)
+        assert f"`exchange recovery take-over {SPARE}`" in await exchange.output("status")
+        if is_disk_lost:
+            await exchange.verb("recovery", "take-over", SPARE, "--yes")
+        else:
+            exchange.spawn(FIRST)
+        await exchange.whole_pair(FIRST)
+        await exchange.settle()
+        assert await ann.hooks(exchange) == ["/deleted"] * is_disk_lost
 
 
 @pytest.mark.embedded

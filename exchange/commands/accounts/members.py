@@ -103,7 +103,7 @@ def remove_clients(config: Config, held: ReplicatedConfiguration, *, is_trusted:
             step.facts["drop_copies_not_removed"] = left
             step.print(
                 f"{listed(left)} can read reports until the machine of {name} has this "
-                "file, and `exchange sessions --reload` has run there"
+                "file, and `exchange config apply` has run there"
             )
     return step
 

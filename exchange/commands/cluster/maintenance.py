@@ -84,7 +84,7 @@ def kill_leader(config: Config) -> None:
             hint = "; from inside a container its process cannot be killed" if pid == 1 else ""
             raise Failed(f"{name} (pid {pid}) is still running after SIGKILL{hint}")
         system.sleep(0.005)
-    start = f"cluster roll {name}" if supervisor_pid(config) else f"run node --id {leader}"
+    start = "up" if supervisor_pid(config) else f"run node --id {leader}"
     again = f"{program()} {start}{config_words(config)}"
     report({"killed": name, "pid": pid}, f"killed {name} (pid {pid}); start it again with:", again)
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Sequence
 from contextlib import closing
 from functools import partial
@@ -10,7 +11,7 @@ from typing import Any, Final
 
 import click
 
-from replicated_exchange.cluster.access import EVERYBODY, Role
+from replicated_exchange.cluster.access import EVERYBODY, OPERATOR, Role
 from replicated_exchange.cluster.codec import GRANT
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.tools import admin
@@ -31,7 +32,9 @@ from replicated_exchange.exchange.commands.options import Failed, acting_verb, c
 from replicated_exchange.exchange.commands.users.sessions import (
     check_reloaded,
     gateways_of,
+    possible_gateways,
     reload_gateways,
+    reload_here,
     reload_lines,
     waiting_here,
 )
@@ -46,8 +49,9 @@ from replicated_exchange.exchange.config.file import Config, reference_data
 from replicated_exchange.exchange.config.process_table import WEB
 from replicated_exchange.exchange.config.risk import ledger_command
 from replicated_exchange.exchange.config.routing import routing_command
-from replicated_exchange.exchange.config.settings import AUTHORITY, first_grants
+from replicated_exchange.exchange.config.settings import AUTHORITY, first_grants, tls_settings
 from replicated_exchange.exchange.output import listed, report, say, warn
+from replicated_exchange.exchange.processes import running_pid
 from replicated_exchange.exchange.roll.control import SupervisorLink
 from replicated_exchange.gateway.control import Refused
 from replicated_exchange.oms.commands import (
@@ -93,8 +97,11 @@ def apply(config: Config, changes: bool) -> None:
     New instruments, accounts and sessions are added at once. Existing ones keep their
     values, unless --changes is given. A new instrument is closed until the schedule or `exchange
     market open SYMBOL` opens it. The gateways of this machine take new clients and changed
-    credentials; on other machines run `exchange sessions --reload` afterwards. New web gateways
-    get their certificate and their role, and `exchange up` starts them and stops removed ones.
+    credentials. New web gateways get their certificate and their role, and `exchange up` starts
+    them and stops removed ones.
+
+    Afterwards, copy the file to each other machine with a gateway, and run the command there as the
+    gateway's user. Without an operator's certificate it changes only that machine's gateways.
 
     A FIX session or OUCH user that the file no longer has is logged out everywhere, and all its
     open orders are canceled. If the file is not beside the data folder, as in an operator's folder,
@@ -104,6 +111,12 @@ def apply(config: Config, changes: bool) -> None:
         raise click.UsageError("the file applies to all partitions: leave out --partition")
     for sentence in config.file_warnings:
         warn(sentence)
+    if not changes and _is_only_for_gateways(config):
+        say(
+            "this user has no operator's certificate, so only this machine's gateways take the file"
+        )
+        reload_here(config)
+        return
     held = _held(config)
     removal = remove_clients(config, held, is_trusted=changes or config.data_dir.is_dir())
     file = config.whole or config
@@ -159,12 +172,21 @@ def apply(config: Config, changes: bool) -> None:
     others = [name for name in gateways_of(config) if name not in local]
     is_changed = any(result["changed"] or result["removed"] for result in gateways.values())
     if others and (new["sessions"] or is_changed or facts):
-        lines.append(f"run `exchange sessions --reload` on the machines of {listed(others)}")
+        lines.append(f"copy the file and run this command on the machines of {listed(others)}")
     facts |= {what.removeprefix("new ").replace(" ", "_"): some for what, some in names.items()}
     if not (lines or removal.has_printed or moves.has_printed):
         lines = ["the exchange already has everything in exchange.toml"]
     report({**facts, "gateways": gateways}, *lines)
     check_reloaded(gateways)
+
+
+def _is_only_for_gateways(config: Config) -> bool:
+    """Whether a gateway runs on this machine, and the user cannot act as an operator."""
+    files = tls_settings(config, OPERATOR)
+    if files is None or os.access(files.private_key, os.R_OK):
+        return False
+    places = config.all_partitions()
+    return any(running_pid(e, one.name) for e in places for one in possible_gateways(e))
 
 
 def _apply_kyc(

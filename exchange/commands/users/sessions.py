@@ -74,28 +74,23 @@ _COLUMNS: Final = {
 @click.option(
     "--reset", metavar="NAME", help="Restart both sequence numbers of this FIX session at 1."
 )
-@click.option(
-    "--reload",
-    is_flag=True,
-    help="Make this machine's gateways take clients and credentials from the file.",
-)
+@click.option("--reload", is_flag=True, hidden=True)  # a step of `exchange config apply`
 def sessions(config: Config, disconnect: str | None, reset: str | None, reload: bool) -> None:
     """Show the FIX and OUCH sessions: state and sequence numbers.
 
     The columns in and out are the next sequence numbers, and waiting counts the unanswered
     requests. An OUCH session is shown from the gateway where it is open. "unknown" is a session in
-    the file that the exchange does not have; it cannot log on. Run --disconnect, --reset and
-    --reload on the gateway's machine, as its user. A disconnected client may reconnect at once.
-    --reset also disconnects and discards the messages stored for resends: coordinate it with the
-    client. --reload disconnects only the clients that have left the file, and names the changes
-    that need a restart.
+    the file that the exchange does not have; it cannot log on. Run --disconnect and --reset on the
+    gateway's machine, as its user. A disconnected client may reconnect at once. --reset also
+    disconnects and discards the messages stored for resends: coordinate it with the client.
+    `exchange config apply` changes the clients and their credentials.
     """
     if disconnect is not None and reset is not None:
         raise click.UsageError("--disconnect and --reset exclude each other")
     if reload and (disconnect, reset) != (None, None):
         raise click.UsageError("--reload excludes --disconnect and --reset")
     if reload:
-        _reload(config)
+        reload_here(config)
     elif disconnect is not None:
         _tell(config, "disconnect", disconnect, "is disconnected")
     elif reset is not None:
@@ -217,14 +212,15 @@ async def _gateways_of(config: Config, name: str) -> list[str]:
     return serving or [each.name for each in gateways if name in clients_of(config, each)]
 
 
-def _reload(config: Config) -> None:
+def reload_here(config: Config) -> None:
+    """Reload the gateways of this machine, and report it. Raises ExitWith and Unreachable."""
     results = reload_gateways(config)
     waiting = waiting_here(config, results)
     if not (results or waiting):
         problem = f"no FIX or OUCH gateway of {config.data_dir} answers this user on this machine"
         raise Unreachable(problem)
     unchanged = [f"{name}: unchanged" for name in results if not any(results[name].values())]
-    later = [f"{name} waits, and reads the file when it takes over" for name in waiting]
+    later = [f"{name} waits, and reads the file by itself" for name in waiting]
     report({"gateways": results, "waiting": waiting}, *reload_lines(results), *unchanged, *later)
     check_reloaded(results)
 

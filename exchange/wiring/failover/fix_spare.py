@@ -1,17 +1,16 @@
 """One of the two processes of a FIX gateway or drop copy that has a spare.
 
-It follows the log with its client port closed, claims the name once its stores are level, and
-serves when the leader has granted it. If it loses the name, it follows again.
+It follows the log with its client port closed, claims the name once its stores are level and its
+file has the present clients, and serves when the leader has granted it. If it loses the name, it
+follows again.
 """
 
 from __future__ import annotations
 
 import asyncio
-import dataclasses
 from collections.abc import Callable
 from contextlib import aclosing, suppress
 from functools import partial
-from pathlib import Path
 from typing import Any, Final
 
 from replicated_exchange.cluster.client import ClusterClient
@@ -27,15 +26,16 @@ from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.config.process_table import FIX, Process
 from replicated_exchange.exchange.exchange_ids import exchange_of_gateway
 from replicated_exchange.exchange.nodes import Nodes
+from replicated_exchange.exchange.pairs import consent_path
+from replicated_exchange.exchange.wiring.failover.present_clients import PresentClients
 from replicated_exchange.exchange.wiring.failover.waiting_pages import waiting_pages
 from replicated_exchange.exchange.wiring.notes import notes_of
 from replicated_exchange.exchange.wiring.races import first_of
-from replicated_exchange.gateway.control import Refused
 from replicated_exchange.gateway.fix.server import FixGateway, Purpose
-from replicated_exchange.gateway.fix.session_layer.settings import FixGatewaySettings
 from replicated_exchange.gateway.fix.spare import checkpoint
 from replicated_exchange.gateway.fix.spare.deployment import WithSpare, reporting
 from replicated_exchange.gateway.fix.spare.follower import DoesNotFit, Follower, Inheritance
+from replicated_exchange.gateway.fix.spare.logins import Agreement
 from replicated_exchange.gateway.fix.spare.records import LaterRelease
 
 _AGAIN_S: Final = 0.25
@@ -43,7 +43,7 @@ _WATCH_S: Final = 0.02
 _NO_START: Final = "the log has no state of the sessions yet; start the first process"
 _NOT_IN_FILE: Final = (
     "%s cannot log on, because this machine's exchange.toml lacks it. If that is a mistake, copy "
-    "the file from the other machine, and run `exchange sessions --reload`"
+    "the file from the other machine, and run `exchange config apply`"
 )
 _DOUBTED: Final = b"""\
 # HELP exchange_spare_doubted_sessions Sessions whose client must reset if this spare takes over
@@ -58,23 +58,14 @@ class _OtherServes(Exception):
     """The other process serves, so a folder that the log does not know is out of date."""
 
 
+class _OldClients(Exception):
+    """The file no longer has the present clients, so the process withdraws its claim."""
+
+
 def uses_the_log(config: Config, process: Process) -> bool:
     """Whether a gateway has a spare, or has had one when it last ran."""
     has_checkpoint = (config.data_dir / process.name / checkpoint.FILE_NAME).exists()
     return has_checkpoint or config.spare_of(process) is not None
-
-
-def watch_file(path: Path | None) -> Callable[[], bool]:
-    """Return a function that says whether a file may have changed since this process has read it.
-    A large file takes seconds to read, which a takeover does not have."""
-
-    def changed_ns() -> int | None:
-        with suppress(OSError):
-            return None if path is None else path.stat().st_ctime_ns
-        return None
-
-    at_start = changed_ns()
-    return lambda: changed_ns() != at_start
 
 
 def _reader_options(config: Config, process: Process) -> dict[str, Any]:
@@ -98,22 +89,21 @@ async def follow_at_waiting_site(config: Config, process: Process) -> None:
 
 
 class GatewayWithSpare:
-    """`reread` returns the settings that the file has now, or raises Refused. If the configuration
-    has no spare any more, the process completes its stores once, and then runs `single()`."""
+    """If the configuration has no spare any more, the process completes its stores once, and then
+    runs `single()`."""
 
     def __init__(
         self,
         config: Config,
         process: Process,
         make_client: Callable[..., ClusterClient],
-        reread: Callable[[], FixGatewaySettings],
+        clients: PresentClients,
         single: Callable[[], Any],
-        has_file_changed: Callable[[], bool],
     ) -> None:
         self._config, self._process = config, process
-        self._settings = own = settings.session_gateway_settings(config, process)
+        own = clients.settings
         self._make_client = partial(make_client, own.gateway_id, own.nodes)
-        self._reread, self._single, self._has_file_changed = reread, single, has_file_changed
+        self._clients, self._single = clients, single
         options = _reader_options(config, process)
         self._reader = partial(EventReader, own.gateway_id, own.nodes, **options)
         self._trusts_folder = not process.is_spare
@@ -127,6 +117,7 @@ class GatewayWithSpare:
 
     async def start(self) -> None:
         """Return when this process serves."""
+        consent_path(self._config, self._process).unlink(missing_ok=True)
         while self.gateway is None:
             claim = NameClaim(self._make_client, is_spare=self._process.is_spare)
             try:
@@ -135,7 +126,7 @@ class GatewayWithSpare:
                 await self.close()
                 await claim.client.close()
                 if not (
-                    isinstance(error, DoesNotFit | LaterRelease | _OtherServes)
+                    isinstance(error, DoesNotFit | LaterRelease | _OtherServes | _OldClients)
                     or _has_lost_name(error)
                 ):
                     raise
@@ -156,8 +147,9 @@ class GatewayWithSpare:
             await gateway.close()
 
     async def _wait(self, claim: NameClaim) -> Inheritance:
-        how = reporting(self._settings.sender_comp_id, is_drop_copy=self._process.kind is not FIX)
-        follower = Follower(self._settings, how, self._reader)
+        own = self._clients.settings
+        how = reporting(own.sender_comp_id, is_drop_copy=self._process.kind is not FIX)
+        follower = Follower(own, how, self._reader)
 
         def metrics() -> bytes:
             doubted = sum(copy.is_doubted for copy in follower.copies.values())
@@ -170,15 +162,23 @@ class GatewayWithSpare:
             await first_of(claim.granted(), follower.follow(), self._watch(claim, follower))
             logger.info("%s takes over", self._process.name)
             claim.problem = "it is taking over"
-            await self._read_clients()
-            for name in sorted(follower.copies.keys() - self._settings.sessions.keys()):
-                logger.warning(_NOT_IN_FILE, name)
             opened_at, _ = claim.client.opened_at
-            return await follower.take_over(opened_at, is_doubted=claim.follows_single)
+            inherited = await follower.take_over(opened_at, is_doubted=claim.follows_single)
+            try:  # the last records may have changed the clients
+                if await self._clients_problem(claim, follower):
+                    raise _OldClients
+            except BaseException:
+                for store in inherited.stores.values():
+                    store.abandon()
+                raise
+            served = inherited.logins.by_client if inherited.logins else {}
+            for name in sorted(served.keys() - self._clients.settings.sessions.keys()):
+                logger.warning(_NOT_IN_FILE, name)
+            return inherited
 
     async def _catch_up(self, claim: NameClaim, follower: Follower) -> None:
-        """Return when the stores are level, and their numbers are certain. A log without records
-        leaves that to the folder of the first process."""
+        """Return when the stores are level, and their numbers and clients are certain. A log
+        without records leaves that to the folder of the first process."""
         claim.problem = "it is reading the log, or waits for a leader"
         RESERVE.fill(self._config.data_dir / self._process.name)
         while True:
@@ -186,6 +186,8 @@ class GatewayWithSpare:
             try:
                 await follower.follow((await self._reader().extent()).end.number)
                 if follower.has_start or (self._trusts_folder and not follower.has_seen_records):
+                    problem = await self._clients_problem(claim, follower)
+                if not problem:
                     return
             except DoesNotFit:
                 continue
@@ -201,37 +203,34 @@ class GatewayWithSpare:
             await asyncio.tasks.sleep(_AGAIN_S)
 
     async def _watch(self, claim: NameClaim, follower: Follower) -> None:
-        """Raise _OtherServes if the claim rests on the folder alone, and the name has a holder."""
+        """Raise _OtherServes if the claim rests on the folder alone, and the name has a holder.
+        Afterwards, raise _OldClients when the file or the log changes to that effect."""
         while not follower.has_start:
             if claim.client.may_follow:
                 self._trusts_folder = False
                 raise _OtherServes
             await asyncio.tasks.sleep(_WATCH_S)
-        await asyncio.Event().wait()
+        while not await self._clients_problem(claim, follower):
+            await asyncio.tasks.sleep(_AGAIN_S)
+        raise _OldClients
 
-    async def _read_clients(self) -> None:
-        """A process that waits cannot be reloaded, so it takes the clients of its file now."""
-        if not self._has_file_changed():
-            return
-        try:
-            now = await asyncio.to_thread(self._reread)
-        except Refused as refused:
-            logger.error("the gateway keeps the clients with which it was started: %s", refused)
-        else:
-            own = self._settings
-            self._settings = dataclasses.replace(
-                own, sessions=now.sessions, elsewhere=now.elsewhere
-            )
+    async def _clients_problem(self, claim: NameClaim, follower: Follower) -> str:
+        async def is_undone() -> bool:
+            gaps = await self._reader().gaps()
+            return any(gap.resumed > follower.recorded_through for gap in gaps)
+
+        other_serves = claim.is_ready
+        return await self._clients.problem(follower.logins, is_undone, other_serves=other_serves)
 
     async def _serve(self, claim: NameClaim, inherited: Inheritance) -> None:
-        own = self._settings
+        own = self._clients.settings
         try:
             if own.has_spare:
                 notes = partial(notes_of, self._config, self._process)
                 purpose = Purpose.TRADING if self._process.kind is FIX else Purpose.DROP_COPY
                 deploy = partial(WithSpare, client=claim.client, inherited=inherited)
                 self.gateway = FixGateway(
-                    own, reread=self._reread, notes=notes, purpose=purpose, deploy=deploy
+                    own, reread=self._clients.reread, notes=notes, purpose=purpose, deploy=deploy
                 )
                 await self.gateway.start()
         finally:
@@ -239,6 +238,8 @@ class GatewayWithSpare:
                 inherited.stores.popitem()[1].close()
         if not own.has_spare:
             checkpoint.remove(own.data_dir)
+            if inherited.logins is not None:  # its file stays the later one if a spare returns
+                Agreement(own.data_dir).note(inherited.logins, has_served=True)
             self.gateway = self._single()
             await self.gateway.start()
             await claim.client.close()

@@ -6,11 +6,15 @@ waits again.
 
 The process that has served last claims the name in any case. It is as complete as a process without
 a spare, and only a serving process offers the remedies for a gap.
+
+Its folder cannot show that the other process has served since. So after the nodes have lost the
+copies of the notifications, only the process that the log names may start without the other.
 """
 
 from __future__ import annotations
 
 import asyncio
+from collections import deque
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import replace
@@ -29,13 +33,14 @@ from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.config.process_table import Process
 from replicated_exchange.exchange.data_files import SERVED_MARK
 from replicated_exchange.exchange.nodes import Nodes
+from replicated_exchange.exchange.pairs import consent_path, consent_text
 from replicated_exchange.exchange.records import archive_location
-from replicated_exchange.exchange.serving_records import STANDBY_PATH
+from replicated_exchange.exchange.serving_records import WAITING_PATHS
 from replicated_exchange.exchange.wiring import posttrade_parts
-from replicated_exchange.exchange.wiring.failover.records import Standby
+from replicated_exchange.exchange.wiring.failover.records import WaitingRecords
 from replicated_exchange.exchange.wiring.failover.waiting_pages import waiting_pages
 from replicated_exchange.exchange.wiring.races import first_of
-from replicated_exchange.exchange.wiring.site_copies import SiteCopies
+from replicated_exchange.exchange.wiring.site_copies import NOTIFICATIONS, SiteCopies
 from replicated_exchange.posttrade.consumer import Unavailable
 from replicated_exchange.posttrade.fence import Fence
 from replicated_exchange.posttrade.ledger.fail_statements import Submitter
@@ -45,6 +50,8 @@ _POLL_S: Final = 0.1
 _POLLS_WITHOUT_LEADER: Final = 20
 """The leader may have given the name to the other process by then."""
 _ARCHIVE_S: Final = 10.0
+_HOLDER_S: Final = 1.0
+_CLAIMS_KEPT: Final = 16
 
 logger = system.logger(__name__)
 
@@ -57,6 +64,10 @@ class PostTradeWithSpare:
         self._own = replace(config, only_site=config.sites.here)
         self._nodes = Nodes(config, process).here().reader()
         self._mark = config.records_dir / SERVED_MARK
+        self._consent = consent_path(config, process)
+        self._incarnations: deque[int] = deque(maxlen=_CLAIMS_KEPT)
+        """Of its recent claims. One may have been granted while it was withdrawn."""
+        self._is_last_holder = False
         self._claim = self._new_claim()
         self._copying: asyncio.Task[None] | None = None
         self._of_archive = "it is checking the archive" * (config.archive.folder is not None)
@@ -111,7 +122,9 @@ class PostTradeWithSpare:
 
     def _new_claim(self) -> NameClaim:
         connect = Nodes(self._own, self._process).client
-        return NameClaim(connect, is_spare=self._process.is_spare)
+        claim = NameClaim(connect, is_spare=self._process.is_spare)
+        self._incarnations.append(claim.client.incarnation)
+        return claim
 
     async def _withdraw(self) -> None:
         earlier, self._claim = self._claim, self._new_claim()
@@ -121,13 +134,14 @@ class PostTradeWithSpare:
         """Return with the name. The files are closed, so the service continues behind them."""
         config, process = self._config, self._process
         logger.info("%s waits for the name %s", process.name, process.client_id)
-        standby = Standby(config, process)
+        self._consent.unlink(missing_ok=True)
+        records = WaitingRecords(config, process)
 
         def metrics() -> bytes:
-            return self._claim.metrics() + standby.metrics()
+            return self._claim.metrics() + records.metrics()
 
         def facts(path: str) -> Any:
-            return standby.status() if path == STANDBY_PATH else None
+            return records.status() if path in WAITING_PATHS else None
 
         def sentence() -> str:
             return self._claim.sentence()
@@ -135,13 +149,13 @@ class PostTradeWithSpare:
         self._claim.problem = "it waits for a leader"
         async with waiting_pages(config, process, sentence, metrics, facts):
             try:
-                await first_of(standby.run(), self._watch_archive(), self._claim_name(standby))
+                await first_of(records.run(), self._watch_archive(), self._claim_name(records))
                 self._claim.problem = "it is taking over"
                 logger.info("%s takes over", process.name)
             finally:
-                await standby.close()
+                await records.close()
 
-    async def _claim_name(self, standby: Standby) -> None:
+    async def _claim_name(self, records: WaitingRecords) -> None:
         while True:
             try:
                 end = (await self._nodes.extent()).end.number
@@ -155,8 +169,8 @@ class PostTradeWithSpare:
             named = replace(self._config.cluster, id=self._nodes.cluster_id)
             self._copies = SiteCopies(replace(self._config, cluster=named), self._process, Facts)
             self._copying = asyncio.create_task(self._copies.run())
-        lacks = partial(self._lacks, standby, end)
-        await first_of(self._claim_while_complete(lacks), self._copied())
+        lacks = partial(self._lacks, records, end)
+        await first_of(self._claim_while_complete(lacks), self._watch_holder(), self._copied())
 
     async def _claim_while_complete(self, lacks: Callable[[], str]) -> None:
         async def until_incomplete() -> None:
@@ -173,14 +187,40 @@ class PostTradeWithSpare:
                 return
             await self._withdraw()
 
-    def _lacks(self, standby: Standby, event_seq: int) -> str:
+    def _lacks(self, records: WaitingRecords, event_seq: int) -> str:
         """Why the process must not claim the name; "" if it may."""
         assert self._copies is not None, "they are made first"
         if (has_served_last := self._mark.exists()) and self._claim.client.may_follow:
             self._mark.unlink()
         elif has_served_last:
-            return self._copies.lacks(has_served_last=True)
-        return standby.lacks(event_seq) or self._of_archive or self._copies.lacks()
+            return self._copies.lacks(has_served_last=True) or self._doubt()
+        return records.lacks(event_seq) or self._of_archive or self._copies.lacks() or self._doubt()
+
+    def _doubt(self) -> str:
+        assert self._copies is not None, "they are made first"
+        if not self._copies.may_be_old or self._is_last_holder or self._consent.exists():
+            return ""
+        return (
+            f"the other process may have later {NOTIFICATIONS}, and the nodes have no copy of "
+            f"them. Start that process. If its disk is lost, {consent_text(self._process)}"
+        )
+
+    async def _watch_holder(self) -> None:
+        assert self._copies is not None, "they are made first"
+        while True:
+            self._is_last_holder = self._copies.may_be_old and await self._has_held_last()
+            await asyncio.tasks.sleep(_HOLDER_S / 2)
+
+    async def _has_held_last(self) -> bool:
+        """By the log. False without a leader, and with nodes of an earlier release."""
+        own = [None, *self._incarnations]
+        with suppress(OSError, ValueError):
+            own += map(int, self._mark.read_bytes().split()[1:])
+        with suppress(TimeoutError, ValueError, ClientRefused):
+            async with asyncio.timeout(_HOLDER_S):
+                _, holders = await self._nodes.ask("holders")
+            return dict(holders).get(self._process.client_id) in own
+        return False
 
     async def _watch_archive(self) -> None:
         """In a folder that the two machines do not share, the archive would continue with a gap.
@@ -212,7 +252,7 @@ class PostTradeWithSpare:
         submitter = Submitter()
         client.hand_to(on_batch=submitter.on_batch, on_state=submitter.on_state)
         make_folder(self._mark.parent)
-        write_file(self._mark, b"%d\n" % fence.token)
+        write_file(self._mark, b"%d %d\n" % (fence.token, client.incarnation))
         await copies.take_over()
         holder = posttrade_parts.Holder(fence, partial(submitter.submit, client), copies.share)
         self._server = posttrade_parts.server(self._own, self._process, holder)

@@ -63,7 +63,7 @@ class _WithoutGap:
             raise
 
 
-class Standby:
+class WaitingRecords:
     """`config` has the nodes of both sites."""
 
     def __init__(self, config: Config, process: Process) -> None:

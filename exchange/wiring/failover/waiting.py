@@ -37,12 +37,12 @@ from replicated_exchange.exchange.config.process_table import (
 from replicated_exchange.exchange.config.shared_keys import with_present_clients
 from replicated_exchange.exchange.config.sites import waiting_text
 from replicated_exchange.exchange.nodes import Nodes
-from replicated_exchange.exchange.serving_records import STANDBY_PATH
+from replicated_exchange.exchange.serving_records import WAITING_PATHS
 from replicated_exchange.exchange.wiring.failover.waiting_pages import waiting_pages
 from replicated_exchange.exchange.wiring.races import first_of
 
 if TYPE_CHECKING:
-    from replicated_exchange.exchange.wiring.failover.records import Standby
+    from replicated_exchange.exchange.wiring.failover.records import WaitingRecords
     from replicated_exchange.exchange.wiring.site_copies import SiteCopies
 
 SITE_EPOCH: Final = "site-epoch"
@@ -82,7 +82,7 @@ class AtActiveSite:
         self._serial = 0
         self._is_active, self._has_moved = asyncio.Event(), asyncio.Event()
         self._copies: SiteCopies | None = None
-        self._standby: Standby | None = None
+        self._records: WaitingRecords | None = None
         self.service: Service | None = None
 
     async def start(self) -> None:
@@ -211,10 +211,10 @@ class AtActiveSite:
         logger.info("%s %s", process.name, sentence)
 
         def metrics() -> bytes:
-            return _WAITS + (self._standby.metrics() if self._standby else b"")
+            return _WAITS + (self._records.metrics() if self._records else b"")
 
         def facts(path: str) -> Any:
-            return self._standby.status() if self._standby and path == STANDBY_PATH else None
+            return self._records.status() if self._records and path in WAITING_PATHS else None
 
         async with waiting_pages(config, process, lambda: sentence, metrics, facts):
             if process.kind is POST_TRADE:
@@ -231,20 +231,20 @@ class AtActiveSite:
     async def _keep_records(self) -> None:
         """From when the other site is known to be active, until this one is. The files are closed
         before the service opens them, so it continues behind their positions."""
-        from replicated_exchange.exchange.wiring.failover.records import Standby
+        from replicated_exchange.exchange.wiring.failover.records import WaitingRecords
 
         while self._newest.active_site in ("", self._config.sites.here):
             if await wait_at_most(self._is_active, _POLL_S):
                 return
-        standby = self._standby = Standby(self._config, self._process)
-        tasks = [asyncio.create_task(each) for each in (standby.run(), self._is_active.wait())]
+        records = self._records = WaitingRecords(self._config, self._process)
+        tasks = [asyncio.create_task(each) for each in (records.run(), self._is_active.wait())]
         try:
             done, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
             done.pop().result()
         finally:
             for task in tasks:
                 task.cancel()
-            await standby.close()
+            await records.close()
 
     async def _note_move(self, facts: Facts) -> None:
         """Make FIX clients restart their numbers if they may have been at the other site since this

@@ -63,6 +63,8 @@ class FixSessionSettings(FixClientSettings):
     """Number of the gateway in addresses.fix that the client connects to."""
     copies_of: Annotated[tuple[str, ...], NO_KEY] = ()
     """For a drop copy session: the trading sessions whose reports it receives."""
+    copies_by_default: Annotated[bool, NO_KEY] = False
+    """Whether it receives those of all firms only because its table names none."""
     is_tied: Annotated[bool, NO_KEY] = False
     """Whether it reaches only the partition of its gateway, in an exchange that has several."""
     extension_packs: bool = True

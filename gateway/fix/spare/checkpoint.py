@@ -31,6 +31,7 @@ from replicated_exchange.gateway.fix.session_layer.store import (
     StoreError,
     store_path,
 )
+from replicated_exchange.gateway.fix.spare.logins import Logins
 from replicated_exchange.gateway.fix.spare.records import Client, Counts
 
 FILE_NAME: Final = "checkpoint"
@@ -54,6 +55,7 @@ class Checkpoint(msgspec.Struct, array_like=True, frozen=True):
     clients: dict[str, Client]
     places: dict[str, Place]
     doubted: tuple[str, ...] = ()
+    logins: Logins | None = None
 
 
 def encoded(checkpoint: Checkpoint) -> bytes:

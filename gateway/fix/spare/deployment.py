@@ -39,7 +39,8 @@ class WithSpare(Deployment):
 
     def __init__(self, process: Process, client: ClusterClient, inherited: Inheritance) -> None:
         backend = DropCopy if process.is_drop_copy else Trading
-        entry = process.open_entry(backend, partial(LogRecorder, stores=inherited.stores))
+        recorder = partial(LogRecorder, stores=inherited.stores, logins=inherited.logins)
+        entry = process.open_entry(backend, recorder)
         super().__init__(process, entry, client)
         assert isinstance(entry.recorder, LogRecorder), entry.recorder
         self._recorder, self._is_continued = entry.recorder, inherited.is_continued

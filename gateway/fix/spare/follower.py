@@ -31,6 +31,7 @@ from replicated_exchange.gateway.fix.session_layer.store import (
 )
 from replicated_exchange.gateway.fix.spare import checkpoint
 from replicated_exchange.gateway.fix.spare.checkpoint import Checkpoint
+from replicated_exchange.gateway.fix.spare.logins import Logins
 from replicated_exchange.gateway.fix.spare.recording import RecordedStore
 from replicated_exchange.gateway.fix.spare.records import Client, Progress, Record, record_of
 from replicated_exchange.gateway.fix.spare.session_copy import Reporting, SessionCopy
@@ -56,6 +57,7 @@ class Inheritance(NamedTuple):
     stores: dict[Path, RecordedStore]
     days_began_ns: dict[str, int]
     is_continued: bool
+    logins: Logins | None
 
 
 class Follower:
@@ -85,6 +87,9 @@ class Follower:
         self.has_start = start is not None
         """Whether the stores continue a full record."""
         self.has_seen_records = False
+        self.logins = None if start is None else start.logins
+        self.recorded_through = 0 if start is None else start.through
+        """The event that the latest record of progress names."""
         self._start_seq = 0
         """The event of that record, if an empty folder has started from it."""
         self._awaited_id = None if start is None else start.record_id
@@ -196,7 +201,9 @@ class Follower:
             self._follow_clients(record.clients or {})
         for name, row in record.rows.items():
             self.copies[name].take_row(row, is_start=name not in known)
-        self.has_start, self._awaited_id = True, None
+        self.has_start, self._awaited_id, self.recorded_through = True, None, record.through
+        if record.clients is not None:
+            self.logins = record.logins
         if is_other or not known or system.monotonic() > self._checkpoint_s + _CHECKPOINT_S:
             self._write_checkpoint(record)
 
@@ -204,7 +211,7 @@ class Follower:
         stores = {name: copy.store for name, copy in self.copies.items()}
         places = {name: store.place for name, store in stores.items()}
         doubted = tuple(name for name, copy in self.copies.items() if copy.is_doubted)
-        reached = Checkpoint(record.id, record.through, self._clients, places, doubted)
+        reached = Checkpoint(record.id, record.through, self._clients, places, doubted, self.logins)
         checkpoint.write(self._folder, reached, stores, self._settings.store_sync)
         self._progress.write(record.through)
         self._receipts.write()
@@ -259,7 +266,7 @@ class Follower:
         copies, self.copies = self.copies, {}
         stores = {copy.store.path: copy.store for copy in copies.values()}
         days = {name: copy.day_began_ns for name, copy in copies.items() if copy.day_began_ns}
-        return Inheritance(stores, days, self.has_start)
+        return Inheritance(stores, days, self.has_start, self.logins)
 
     async def aclose(self) -> None:
         """Close the files. The next start returns to the checkpoint anyway."""

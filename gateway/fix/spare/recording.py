@@ -6,6 +6,7 @@ session then waits for its commit (holding.py). Orders and their reports pass no
 
 from __future__ import annotations
 
+import asyncio
 from collections import Counter, deque
 from collections.abc import Callable, Iterator
 from functools import partial
@@ -14,6 +15,8 @@ from typing import Any, Final, NamedTuple, TypeAlias
 
 from replicated_exchange.cluster.client import EventBatch
 from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.waits import wait_at_most
+from replicated_exchange.gateway.control import Refused
 from replicated_exchange.gateway.fix.application.open_requests import NOTED_KINDS
 from replicated_exchange.gateway.fix.application.texts import news
 from replicated_exchange.gateway.fix.client_session import ClientSession, Times
@@ -28,6 +31,7 @@ from replicated_exchange.gateway.fix.session_layer.store import (
 from replicated_exchange.gateway.fix.spare import checkpoint
 from replicated_exchange.gateway.fix.spare.checkpoint import Checkpoint, KeptStore
 from replicated_exchange.gateway.fix.spare.holding import HeldOutput
+from replicated_exchange.gateway.fix.spare.logins import Agreement, Logins
 from replicated_exchange.gateway.fix.spare.records import (
     Client,
     Counts,
@@ -48,6 +52,7 @@ _FULL_EVERY_TICKS: Final = 300 * TICKS_PER_S
 _FULL_EVERY_EVENTS: Final = 200
 """For each session. A spare with an empty folder needs a full record among the events that the
 nodes keep."""
+_COMMIT_S: Final = 3.0
 _NO_LIMIT: Final = 1 << 30
 NOT_KEPT: Final = news(
     "Some earlier messages cannot be sent again",
@@ -112,9 +117,11 @@ class _Uncommitted(NamedTuple):
 
 class LogRecorder:
     """The Recorder of an OrderEntry. `stores` are open already, by their paths. Nothing is recorded
-    before `begin`."""
+    before `begin`. `logins` are the latest in the log."""
 
-    def __init__(self, entry: OrderEntry, stores: dict[Path, RecordedStore]) -> None:
+    def __init__(
+        self, entry: OrderEntry, stores: dict[Path, RecordedStore], logins: Logins | None
+    ) -> None:
         self._entry, self._backend = entry, entry.backend
         self.is_recording = False
         self._inherited = stores
@@ -126,6 +133,9 @@ class LogRecorder:
         self._rows: dict[str, Row] = {}
         """The latest that were recorded."""
         self._clients: dict[str, Client] = {}
+        self._logins, self._agreement = logins, Agreement(entry.settings.data_dir)
+        self._has_logins = asyncio.Event()
+        """Set while the log has the present ones."""
         self._ticks = self._full_at = 0
 
     def output(self) -> HeldOutput:
@@ -209,7 +219,13 @@ class LogRecorder:
             name: Client(self._backend.owners(each), str(each.version), each.extension_packs)
             for name, each in self._entry.settings.sessions.items()
         }
+        self._logins = self._present_logins()
+        self._has_logins.clear()
         self._record_progress(is_full=True, is_continued=is_continued)
+
+    def _present_logins(self) -> Logins:
+        clients, removed = self._entry.settings.sessions.values(), self._entry.removed
+        return Logins.of(one for one in clients if one.comp_id not in removed).after(self._logins)
 
     def _record_progress(self, *, is_full: bool, is_continued: bool = True) -> None:
         rows = {name: _row_of(session) for name, session in self._entry.sessions.items()}
@@ -224,12 +240,18 @@ class LogRecorder:
         )
         record = Progress(record_id, through, changed)
         if is_full:
-            record = Progress(record_id, through, rows, self._clients, is_continued)
+            record = Progress(record_id, through, rows, self._clients, is_continued, self._logins)
             self._full_at = through
         places = {name: self._stores[name].place for name in self._entry.sessions}
-        reached = Checkpoint(record_id, through, self._clients, places)
-        folder, sync = self._entry.settings.data_dir, self._entry.settings.store_sync
-        self._submit(record, partial(checkpoint.write, folder, reached, self._stores, sync))
+        reached = Checkpoint(record_id, through, self._clients, places, logins=self._logins)
+        self._submit(record, partial(self._reach, reached))
+
+    def _reach(self, reached: Checkpoint) -> None:
+        settings = self._entry.settings
+        checkpoint.write(settings.data_dir, reached, self._stores, settings.store_sync)
+        if self._logins and reached.logins is self._logins and not self._has_logins.is_set():
+            self._agreement.note(self._logins, has_served=True)
+            self._has_logins.set()
 
     def on_time(self) -> None:
         self._ticks += 1
@@ -250,6 +272,14 @@ class LogRecorder:
     def on_clients_changed(self) -> None:
         if self.is_recording:
             self.begin(is_continued=True)
+
+    async def share_clients(self) -> None:
+        if self._present_logins() != self._logins:
+            self.on_clients_changed()
+        if self.is_recording and not await wait_at_most(self._has_logins, _COMMIT_S):
+            raise Refused(
+                "its spare may not know of the change; try again when the exchange has a leader"
+            )
 
 
 def _row_of(session: ClientSession) -> Row:

@@ -12,6 +12,7 @@ from typing import Final, NamedTuple, TypeAlias
 import msgspec
 
 from replicated_exchange.gateway.fix.session_layer.store import Numbering, Outline, SessionStore
+from replicated_exchange.gateway.fix.spare.logins import Logins
 from replicated_exchange.oms.commands import CommandKind, SessionRecord
 
 FORMAT_VERSION: Final = 1
@@ -97,6 +98,8 @@ class Progress(msgspec.Struct, array_like=True, frozen=True, tag=4):
     rows: dict[str, Row]
     clients: dict[str, Client] | None = None
     is_continued: bool = True
+    logins: Logins | None = None
+    """In a full record, unless an earlier release has written it."""
 
 
 Record: TypeAlias = Sent | Marked | Restarted | Progress

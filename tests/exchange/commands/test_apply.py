@@ -40,3 +40,16 @@ async def test_what_is_new_in_the_file_takes_part_at_once(tls: bool, tmp_path: P
         await local.verb("market", "end-day")
         split = await local.verb("market", "split", "NEWCO", "5", "1")
         assert (split["symbol"], split["canceled"]) == ("NEWCO", 0)
+
+
+@pytest.mark.embedded
+async def test_on_a_machine_without_an_operator_it_reloads_the_gateways(tmp_path):
+    async with embedded_exchange(tmp_path, tls=True) as local:
+        config, client = local.config, 'comp_id = "CLIENT2"'
+        text = config.source.read_text()
+        config.source.write_text(text.replace(client, f'password = "new"\n{client}'))
+        (config.tls.certificates / f"client-{config.tls.operator}.key").unlink()
+        done = await local.command("config", "apply")
+        assert (done.returncode, "gateway-fix has changed CLIENT2" in done.stdout) == (0, True)
+        assert "only this machine's gateways" in done.stderr
+        await local.refusal("config", "apply", "--changes", code=2)

@@ -245,6 +245,10 @@ def test_an_exchange_in_the_background(config):
     assert run(config, "cluster", "roll", "gateway-fix").returncode == 0
     assert run(config, "cluster", "kill-leader").returncode == 0
     assert '"event": "exited"' in run(config, "logs", "up").stdout
+    os.kill(running_pid(config, "gateway-fix"), signal.SIGKILL)
+    again = run(config, "up")
+    assert (again.returncode, again.stdout.count("was started again")) == (0, 2), again.stderr
+    assert len(lifecycle.own_pids(config)) == len(config.processes())
     assert run(config, "down").stdout == "The exchange has stopped. Its data is kept.\n"
     assert lifecycle.supervisor_pid(config) is None
     assert not any(running_pid(config, each.name) for each in config.processes())

@@ -329,7 +329,10 @@ async def test_a_session_that_a_reload_adds_reaches_the_spare(tmp_path):
     async with spare_lab(tmp_path) as lab:
         seller = await lab.member("CLIENT1")
         await lab.answered(seller, seller.order("2"))
-        edit_file(lab, lambda text: text.replace('comp_id = "RISK1"', 'comp_id = "RISK2"'))
+        edit_file(
+            lab,
+            lambda text: text.replace('comp_id = "RISK1"', 'comp_id = "RISK2"\nsessions = ["*"]'),
+        )
         await reload_gateway(lab.folder(COPIES[0]))
         desk = await lab.member("RISK2", DROP_COPY)
         await lab.answered(seller, seller.order("2"))

@@ -1,0 +1,90 @@
+"""A spare serves only with the present clients."""
+
+import asyncio
+import shutil
+
+import pytest
+from support.spare_lab import COPIES, GATEWAYS, NODES, spare_lab
+
+from replicated_exchange.exchange.config.file import load
+from replicated_exchange.exchange.config.process_table import DROP_COPY
+from replicated_exchange.exchange.http_client import reload_gateway
+
+pytestmark = pytest.mark.embedded
+FIRST, SPARE = GATEWAYS
+LOCKED = '[[fix_sessions]]\ncomp_id = "LOCKED"\naccount = "ACC1"\npassword = "leaked"\n'
+DESK = '[[drop_copy_sessions]]\ncomp_id = "DESK"\nsessions = ["CLIENT1", "CLIENT2"]\n'
+
+
+def edit(lab, old, new):
+    path = lab.exchange.config.source
+    path.write_text(path.read_text().replace(old, new))
+    lab.exchange.config = load(path)
+
+
+async def start_with_own_file(lab, name):
+    source = lab.exchange.config.source
+    shutil.copy(source, own := source.with_name("of the spare.toml"))
+    lab.exchange.spawn(name, load(own))
+    await lab.exchange.until_ready(name)
+    return own
+
+
+async def change_and_fail(lab, pair, old, new):
+    """Return the status after the gateway is lost right behind a reload."""
+    edit(lab, old, new)
+    await reload_gateway(lab.folder(pair[0]), only_removes=not new)
+    await lab.exchange.kill(pair[0])
+    await asyncio.sleep(4)
+    assert lab.serving(pair) is None
+    return await lab.exchange.output("status")
+
+
+async def test_a_spare_with_an_old_password_waits_for_the_present_file(tmp_path):
+    async with spare_lab(tmp_path, {}, FIRST, more=LOCKED) as lab:
+        own = await start_with_own_file(lab, SPARE)
+        assert "served, in LOCKED" in await change_and_fail(lab, GATEWAYS, "leaked", "new")
+        own.write_text(own.read_text().replace("CLIENT9", "OTHER"))
+        await lab.exchange.kill(SPARE)
+        lab.exchange.spawn(SPARE, load(own))
+        await asyncio.sleep(4)
+        assert lab.serving() is None, "neither another edit nor a restart makes the file current"
+        shutil.copy(lab.exchange.config.source, own)
+        await lab.until(lab.serving)
+        await lab.member("LOCKED", password="new")
+
+
+@pytest.mark.parametrize(("old", "new"), [(DESK, ""), (', "CLIENT2"]', "]")], ids=["all", "one"])
+async def test_only_an_operator_gives_a_drop_copy_back_the_sessions_it_has_lost(tmp_path, old, new):
+    async with spare_lab(tmp_path, {}, COPIES[0], more=DESK) as lab:
+        await start_with_own_file(lab, COPIES[1])
+        command = "recovery", "take-over", COPIES[1]
+        assert f"{COPIES[0]} serves" in await lab.exchange.refusal(*command, "--yes")
+        assert " ".join(command) in await change_and_fail(lab, COPIES, old, new)
+        await lab.exchange.verb(*command, "--yes")
+        await lab.member("DESK", DROP_COPY)
+
+
+async def test_an_edit_counts_but_an_earlier_file_only_where_the_gateway_has_served(tmp_path):
+    async with spare_lab(tmp_path, {}, *GATEWAYS, more=LOCKED) as lab:
+        edit(lab, "leaked", "renewed")
+        await lab.replace_machine()
+        await (await lab.member("LOCKED", password="renewed")).client.stop()
+        edit(lab, "renewed", "leaked")
+        await lab.exchange.kill(SPARE)
+        await asyncio.sleep(4)
+        assert lab.serving() is None
+        await lab.exchange.start_only(SPARE)
+        assert await lab.exchange.whole_pair(FIRST) == (SPARE, FIRST)
+
+
+async def test_a_restored_pair_serves_with_a_file_that_is_later_than_the_backup(tmp_path):
+    async with spare_lab(tmp_path / "x", {}, *GATEWAYS, more=LOCKED) as lab:
+        await lab.exchange.verb("backup", tmp_path / "backup")
+        edit(lab, "leaked", "new")
+        for name in (*GATEWAYS, *NODES):
+            await lab.exchange.terminate(name)
+        await lab.exchange.verb("reset", "--for-restore", "--yes")
+        await lab.exchange.verb("restore", tmp_path / "backup", "--yes")
+        await lab.exchange.start_only(*NODES, *GATEWAYS)
+        await lab.member("LOCKED", password="new", reset_numbers=True)
