@@ -24,6 +24,7 @@ CANCELED: Final = PARTITIONS_MAX + 1
 END_DAY: Final = "END_DAY"
 """Among the names of actions."""
 _SECOND_NS: Final = 10**9
+_REQUESTS_PER_S: Final = 200
 _CASH_LINE: Final = "cash "
 
 
@@ -395,6 +396,14 @@ class Partitions:
         want.probed = () if purpose == Purpose.PAYOUT else tuple(self.mute)
         self.post(Topic.CASH, account)
         return want
+
+    def want_patiently(self, purpose: Purpose, account: str, amount: int, now_ns: int) -> None:
+        """Ask unless a request is open. Behind many others it has more time, or after a fall of all
+        prices no answer would come before the request is repeated."""
+        wants = self.wants[purpose]
+        if account not in wants:
+            more_ns = len(wants) // _REQUESTS_PER_S * _SECOND_NS
+            self.want(purpose, account, amount, now_ns).deadline_ns += more_ns
 
     def note_lack(self, account: str, amount: int, now_ns: int, burst: int = 1) -> None:
         """An order is about to be rejected for lack of cash or credit. Raises CashLacking if it may

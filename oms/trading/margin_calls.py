@@ -88,12 +88,13 @@ def judge(
 
 def _asks_first(state: ExchangeState, account: AccountState, reason: int) -> bool:
     """No other partition can have the shares that an account lacks."""
-    partitions, amount = state.partitions, 0
+    partitions = state.partitions
     if reason == CallReason.SHARES or not (state.is_divided or reason == CallReason.MARGIN):
         return False
-    if not state.is_divided:
+    if state.is_divided:
+        partitions.want_patiently(Purpose.CALL, account.name, 0, state.last_time_ns)
+    elif account.name not in partitions.wants[Purpose.CALL]:
         amount = max(_amount_due(state, account), lack_of_margin(state, account))
-    if account.name not in partitions.wants[Purpose.CALL]:
         partitions.want(Purpose.CALL, account.name, amount, state.last_time_ns)
     return True
 

@@ -165,8 +165,8 @@ def _liquidate_some(state: ExchangeState, subject: str, cursor: Cursor, room: in
             units += look_units
             closing = _next_closing(state, ledger, account, state.last_time_ns)
             if closing and state.is_divided and not subject:
-                if account.name not in state.partitions.wants[Purpose.LIQUIDATION]:
-                    state.partitions.want(Purpose.LIQUIDATION, account.name, 0, state.last_time_ns)
+                now_ns = state.last_time_ns
+                state.partitions.want_patiently(Purpose.LIQUIDATION, account.name, 0, now_ns)
                 break
             made = [] if closing is None else _close(state, ledger, closing)
             if not made:

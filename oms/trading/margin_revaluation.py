@@ -229,9 +229,10 @@ def _look_at(state: ExchangeState, ledger: Ledger, account: AccountState, marked
 
 
 def _restates_marks(state: ExchangeState, account: AccountState) -> bool:
-    """While one sub-account relies on the others, all state each change at once."""
+    """While one sub-account relies on the others, all state their new marks at once. Each does so
+    once in a round, which bounds the messages."""
     is_urgent = relies_on_others(state, account) or bool(state.partitions.dependents(account.name))
-    if is_urgent:
+    if is_urgent and state.partitions.stated.get(account.name) != 0:
         restate(state, account)
         spend(state, CALL_UNITS)
     return is_urgent

@@ -140,8 +140,7 @@ def ask_for_lack(state: ExchangeState, account: AccountState, *, insists: bool =
         partitions.wants[purpose].pop(name, None)
     elif not (lack and any(each.free > 0 for each in partitions.reports(name))):
         return
-    if name not in partitions.wants[purpose]:
-        partitions.want(purpose, name, lack, state.last_time_ns)
+    partitions.want_patiently(purpose, name, lack, state.last_time_ns)
 
 
 def restate(state: ExchangeState, account: AccountState) -> None:

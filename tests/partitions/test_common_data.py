@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from support.partitioned import BUY, UNIT, Partitioned, common_data, names
+from support.partitioned import BUY, SELL, UNIT, Partitioned, common_data, names
 
 from replicated_exchange.oms.accounts.limits import AccountType, Limits, Scope, Setter
 from replicated_exchange.oms.commands import CommandKind as Kind
@@ -109,7 +109,12 @@ def test_a_session_that_a_restored_home_gives_to_another_account_trades_for_neit
 def test_a_part_that_misfits_its_new_type_gets_a_call():
     exchange = Partitioned(ACCOUNTS)
     assert exchange.trade("BOB", "NVDA", BUY, 150, 100) == ["OrderAccepted", "OrderExecuted"]
-    assert exchange.operate(0, Kind.SET_ACCOUNT_TYPES, (("BOB", AccountType.CASH),)) == ""
+    change = Kind.SET_ACCOUNT_TYPES, (("BOB", AccountType.CASH),)
+    assert "it owes 5,000.00" in exchange.operate(0, *change)
+    exchange.trade("BOB", "NVDA", SELL, 150, 100)
+    exchange.advance(1)
+    exchange.trade("BOB", "NVDA", BUY, 150, 100)  # home learns of it only with the next round
+    assert exchange.operate(0, *change) == ""
     for _ in range(3):
         exchange.advance(2.5)
     assert exchange.part(1, "BOB").is_called

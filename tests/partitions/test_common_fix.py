@@ -17,6 +17,7 @@ from support.embedded import (
 )
 from support.lost_history import resumed
 from support.resetting_client import ResettingClient
+from trading_parts import trade
 
 from replicated_exchange import native
 from replicated_exchange.clients.fix_client import FixClient, FixClientError, new_order_single
@@ -520,3 +521,16 @@ async def test_a_session_that_the_operator_removes_is_logged_out_once(tmp_path):
         assert not member.client.is_logged_on
         assert member.news == ["The exchange operator has removed this session"]
         assert not open_orders(exchange, 1, "GONE")
+
+
+@pytest.mark.slow
+async def test_a_call_of_all_partitions_gives_one_news_at_each_end(tmp_path):
+    async with trading(tmp_path, {"risk.liquidate": "false"}) as (exchange, member):
+        await exchange.verb("accounts", "type", "ACC1", "margin")
+        await exchange.verb("accounts", "withdraw", "ACC1", 995_000, "--yes")
+        await trade(exchange, 1, 2, 100, "NVDA", 100, 1)
+        before = len(member.news)
+        for mark in ("60.00", "100.00") * 2:
+            await exchange.verb("risk", "set-mark", "NVDA", mark, "--force")
+            await asyncio.sleep(1)
+        assert ["has ended" in each for each in member.news[before:]] == [False, True] * 2

@@ -16,6 +16,7 @@ from replicated_exchange.oms.accounts.partition_limit_shares import shares_of
 from replicated_exchange.oms.accounts.statuses import Party
 from replicated_exchange.oms.commands import CommandKind as Kind
 from replicated_exchange.oms.events import LimitNeared, RejectReason, TradingState
+from replicated_exchange.oms.state.partitions import Partitions, Topic
 from replicated_exchange.oms.trading.restore_renumbering import count_from
 from replicated_exchange.posttrade.surveillance.monitor import Monitor
 
@@ -47,6 +48,19 @@ def statuses(exchange, party=ANN):
 
 def versions(exchange):
     return [each.state.partitions.version for each in exchange.services]
+
+
+@pytest.fixture
+def posts(monkeypatch):
+    """The sender of each message that is not about cash."""
+    senders, post = [], Partitions.post
+
+    def count(self, topic, *rest, **named):
+        senders.extend([self.number] * (topic != Topic.CASH))
+        post(self, topic, *rest, **named)
+
+    monkeypatch.setattr(Partitions, "post", count)
+    return senders
 
 
 def warnings(exchange):
@@ -142,27 +156,28 @@ def test_growth_in_the_middle_of_a_day_stays_within_the_limit(used, left):
 # --- net value and loss ---
 
 
-def test_an_exchange_without_sums_is_silent():
+def test_an_exchange_without_sums_states_none(posts):
     exchange = Partitioned(ACCOUNTS)
     limit(exchange, max_orders=100, max_gross_value=10**9)
-    before = versions(exchange)
+    posts.clear()
     for symbol in SYMBOLS[2] * 3:
         exchange.trade("ANN", symbol, BUY, 10, 100)
         exchange.advance(1)
-    assert versions(exchange) == before
+    exchange.advance(1)
+    assert posts == []
     assert [each.due_commands(exchange.now_ns + 10**10) for each in exchange.services] == [(), ()]
 
 
-def test_a_summary_comes_once_a_second_and_only_after_a_change():
+def test_a_summary_comes_once_a_second_and_only_after_a_change(posts):
     exchange = Partitioned(ACCOUNTS)
     limit(exchange, max_net_value=10**6 * UNIT)
-    before = versions(exchange)
+    posts.clear()
     for _ in range(9):
         exchange.trade("ANN", "NVDA", BUY, 1, 100)
         exchange.apply(1, (Kind.CLOCK_TICK,))
     for _ in range(5):
         exchange.advance(1)
-    assert versions(exchange) == [before[0], before[1] + 2]
+    assert posts == [1, 1]
     assert [each.due_commands(exchange.now_ns + 10**10) for each in exchange.services] == [(), ()]
 
 

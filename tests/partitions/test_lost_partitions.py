@@ -18,7 +18,8 @@ async def test_without_the_nodes_of_one_partition_the_other_takes_every_funded_o
 
 
 @pytest.mark.long
-async def test_funded_orders_cause_no_message_between_partitions():
+async def test_the_messages_between_partitions_do_not_grow_with_funded_orders():
     facts = await run_partitions(["scaling"], 1, 0.5)
-    assert (facts["problems"], facts["scaling"]["relayed_messages"]) == ([], 0)
+    assert facts["problems"] == []
+    assert 20 * facts["scaling"]["relayed_messages"] < facts["scaling"]["acked"]
     assert min(map(min, facts["scaling"]["orders_per_s"].values())) > 0

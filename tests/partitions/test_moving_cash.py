@@ -8,6 +8,7 @@ from support.partitioned import BUY, SELL, UNIT, Partitioned, names
 from replicated_exchange.oms.accounts.limits import Limits, Scope, Setter
 from replicated_exchange.oms.commands import CommandKind as Kind
 from replicated_exchange.oms.events import RejectReason
+from replicated_exchange.oms.partitions.queries import partition_warnings
 from replicated_exchange.oms.trading.gain_holds import follow_rules
 from replicated_exchange.oms.version import RULES
 
@@ -60,8 +61,8 @@ def test_the_second_verdict_is_final_and_holds_for_a_second():
     assert exchange.state(1).waiting.count == 1
     exchange.advance(0.002)
     (rejected,) = (each for each in exchange.logs[1] if type(each).__name__ == "OrderRejected")
-    assert (rejected.cl_ord_id, rejected.reason) == ("A", RejectReason.BUYING_POWER)
-    assert names(exchange.order("ANN", "NVDA", BUY, 10, 100)) == ["OrderRejected"]
+    assert (rejected.cl_ord_id, rejected.reason) == ("A", RejectReason.PARTITION_AWAY)
+    assert exchange.order("ANN", "NVDA", BUY, 10, 100)[0].reason == RejectReason.PARTITION_AWAY
     exchange.down = set()
     exchange.advance(1)
     assert exchange.order("ANN", "NVDA", BUY, 10, 100, name="A")[0].reason == (
@@ -163,9 +164,8 @@ def test_cash_that_is_under_way_counts_for_the_next_request():
 def test_a_rejection_does_not_give_a_part_as_the_whole_account():
     exchange = Partitioned({"ANN": ("cash", 10_000)})
     exchange.trade("ANN", "NVDA", BUY, 1, 100)
-    exchange.down = {1}
+    exchange.order("ANN", "NVDA", BUY, 49, 100)
     exchange.order("ANN", "AAPL", BUY, 90, 100)
-    exchange.advance(0.3)
     (rejected,) = (each for each in exchange.logs[0] if type(each).__name__ == "OrderRejected")
     assert rejected.limit.startswith("5,000.00 in partition 0")
 
@@ -181,6 +181,22 @@ def test_kept_cash_is_fetched_and_only_margin_and_payouts_take_it():
     assert withdraw(exchange, "ANN", 9_000) == ""
 
 
+def test_a_house_account_keeps_cash_too():
+    exchange = Partitioned({"ANN": ("house", 10_000)})
+    assert exchange.operate(1, Kind.KEEP_CASH, "ANN", 6_000 * UNIT) == ""
+    assert exchange.cash("ANN") == [4_000, 6_000]
+    exchange.trade("ANN", "NVDA", BUY, 10, 100)
+    exchange.advance(2)
+    assert exchange.cash("ANN") == [2_000, 7_000]
+
+
+def test_only_a_burst_of_unfunded_orders_waits():
+    exchange = Partitioned({"ANN": ("cash", 100)})
+    answers = [exchange.order("ANN", "NVDA", BUY, 2, 100) for _ in range(30)]
+    assert sum(type(each[0]).__name__ == "SessionWaits" for each in answers) == 20
+    assert names(exchange.order("ANN", "AAPL", BUY, 1, 100)) == ["OrderAccepted"]
+
+
 # --- the four wrong results of plain transfers ---
 
 
@@ -188,7 +204,7 @@ def test_proceeds_that_have_moved_cannot_be_withdrawn_before_they_settle():
     exchange = Partitioned({"ANN": ("cash", 0)}, clearing={"settled_cash": True})
     assert exchange.operate(1, Kind.ADJUST_POSITIONS, (("ANN", "NVDA", 6, 600 * UNIT),)) == ""
     assert exchange.trade("ANN", "NVDA", SELL, 6, 100) == FILLED
-    assert "count when they have settled" in withdraw(exchange, "ANN", 1)
+    assert "600.00 of its proceeds have not settled" in withdraw(exchange, "ANN", 1)
     assert names(exchange.order("ANN", "AAPL", BUY, 6, 100, name="B")) == ["OrderAccepted"]
     exchange.apply(0, (Kind.CANCEL_ORDER, "ANN", 9, "C", "B", "AAPL", BUY))
     assert exchange.cash("ANN") == [600, 0]
@@ -198,7 +214,7 @@ def test_proceeds_that_have_moved_cannot_be_withdrawn_before_they_settle():
     assert withdraw(exchange, "ANN", 600) == ""
 
 
-@pytest.mark.parametrize(("side", "cash"), [(BUY, [2_000, 0]), (SELL, [2_000, 16_000])])
+@pytest.mark.parametrize(("side", "cash"), [(BUY, [2_000, 0]), (SELL, [10_000, 8_000])])
 def test_a_house_account_fetches_the_cash_for_its_settlement_at_the_close(side, cash):
     exchange = Partitioned({"ANN": ("house", 10_000)})
     assert exchange.trade("ANN", "NVDA", side, 80, 100) == FILLED
@@ -274,7 +290,7 @@ def test_a_deposit_first_covers_the_margin_that_another_part_lacks():
     assert exchange.cash("ANN")[0] == 500
 
 
-def test_spare_cash_excludes_the_credit_that_a_sector_limit_needs():
+def test_moved_cash_gives_no_second_room_in_a_sector():
     exchange = Partitioned({"ANN": ("cash", 10_000)})
     for number, symbol in enumerate(("AAPL", "NVDA")):
         row = symbol, "tech", None, None, None
@@ -282,21 +298,27 @@ def test_spare_cash_excludes_the_credit_that_a_sector_limit_needs():
     set_limits(exchange, "ANN", max_sector_bps=3_000)
     assert exchange.trade("ANN", "AAPL", BUY, 30, 100) == FILLED
     assert names(exchange.order("ANN", "NVDA", BUY, 21, 100)) == ["OrderRejected"]
-    assert exchange.cash("ANN") == [7_000, 0]
+    assert exchange.cash("ANN") == [0, 7_000]
+    assert names(exchange.order("ANN", "NVDA", BUY, 1, 100)) == ["OrderRejected"]
+    assert exchange.trade("ANN", "AAPL", SELL, 10, 100) == FILLED
+    assert exchange.trade("ANN", "NVDA", BUY, 10, 100) == FILLED
 
 
 # --- calls and payouts ---
 
 
-def test_a_call_waits_five_seconds_and_then_restricts_every_part():
+def test_a_call_waits_for_all_partitions_and_then_restricts_every_part():
     exchange = Partitioned({"ANN": ("margin", 10_000)}, 3)
     exchange.trade("ANN", "NVDA", BUY, 180, 100)
     exchange.order("ANN", "AAPL", BUY, 10, 90)
     exchange.down = {2}
     move_price(exchange, "NVDA", 50)
-    exchange.advance(4.9)
-    assert not exchange.part(1, "ANN").is_called
-    exchange.advance(0.2)
+    for _ in range(5):
+        exchange.advance(3)
+    assert (exchange.part(1, "ANN").is_called, exchange.part(0, "ANN").held_buys) == (0, 900 * UNIT)
+    assert "ANN waits for the answer of partition 2" in partition_warnings(exchange.state(0))[0]
+    exchange.down = set()
+    exchange.relay()
     assert exchange.part(1, "ANN").is_called
     assert exchange.part(0, "ANN").held_buys == 0
     assert exchange.order("ANN", "AAPL", BUY, 1, 90)[0].reason == RejectReason.STATUS_REDUCING

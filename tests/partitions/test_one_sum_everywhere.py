@@ -67,7 +67,7 @@ async def margin_account(lab):
 
 @pytest.mark.slow
 @pytest.mark.embedded
-async def test_a_call_in_one_partition_leaves_nothing_to_spend_in_any_interface(tmp_path):
+async def test_a_call_leaves_nothing_to_spend_in_any_interface(tmp_path):
     async with operations_lab(tmp_path, {"risk.liquidate": "false"}, partitions=2) as lab:
         exchange, user = lab.web.exchange, await margin_account(lab)
         await trade(exchange, 1, 2, 800, "NVDA", 100, 2)
@@ -77,10 +77,15 @@ async def test_a_call_in_one_partition_leaves_nothing_to_spend_in_any_interface(
         await exchange.kill("partition-1/relay")
         await exchange.verb("risk", "set-mark", "NVDA", "50.00", "--force")
         await asyncio.sleep(12)
+        sound = await agreed(lab, user)
+        assert (sound["equity"], sound["buying_power"]) == (55_000, 65_000)
+        await exchange.start_only("relay", "partition-1/relay")
+        await exchange.verb("accounts", "margin", "ACC1", "--maintenance-bps", 13_000, "--force")
+        await asyncio.sleep(6)
         called = await agreed(lab, user)
         assert (called["equity"], called["buying_power"], called["withdrawable"]) == (55_000, 0, 0)
-        home = await exchange.verb("accounts", "show", "ACC1", "--partition", 0)
-        assert (home["has_call"], home["withdrawable"]) == (False, 50_000 * UNIT)
+        (call,) = (await exchange.verb("risk", "calls"))["calls"]
+        assert (call["equity"], call["maintenance"]) == (55_000 * UNIT, 58_500 * UNIT)
 
 
 @pytest.mark.slow

@@ -11,6 +11,7 @@ from replicated_exchange.harness.whole.partitions.run import run_seed
 from replicated_exchange.oms.operators import payout_survey
 from replicated_exchange.oms.partitions import cash, messages
 from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.partitions import Partitions
 
 
 def _in_its_code(function: Any, old: str, new: str) -> tuple[Any, str, Callable[[Any], Any]]:
@@ -40,10 +41,9 @@ MISTAKES: Final = (
     Mutation(
         "payouts: what other parts lack",
         "unsettled proceeds are withdrawn after a move",
-        payout_survey,
-        "_refusal",
-        edited("if others < 0 and", "if False and"),
-        also=((cash, "_cover_shortfalls", edited("if is_open else ():", "if False else ():")),),
+        Partitions,
+        "rest_of",
+        edited("return rest.", "return rest._replace(unsettled=0, result=0, lag=0)."),
         noticed_by="free money",
     ),
     Mutation(

@@ -1,0 +1,99 @@
+"""Settlement with the ledgers of two partitions. Home has AAA, and partition 1 has ZZZ."""
+
+from __future__ import annotations
+
+import pytest
+
+from replicated_exchange.clients.errors import Rejected
+from replicated_exchange.embedded.exchange import Exchange
+
+pytestmark = [pytest.mark.embedded, pytest.mark.slow]
+either_way = pytest.mark.parametrize(("first", "second"), [("AAA", "ZZZ"), ("ZZZ", "AAA")])
+
+
+def market(kind, cash=0, shares=(), same_day=()):
+    """ANN trades with BOB, who has all that he needs. The day is a Monday."""
+    return Exchange(
+        start="2027-03-01T10:00",
+        instruments={"AAA": "100.00", "ZZZ": "100.00"},
+        accounts={"ANN": {"type": kind, "cash": cash}, "BOB": {"type": "house", "cash": 10**6}},
+        positions={"ANN": dict.fromkeys(shares, 100), "BOB": {"AAA": 1_000, "ZZZ": 1_000}},
+        settings={"clearing.cycles": dict.fromkeys(same_day, "T+0")},
+        partitions=2,
+    )
+
+
+def trade(exchange, buyer, seller, symbol, quantity=100):
+    exchange.trader(seller).sell(symbol, quantity, "100.00")
+    exchange.trader(buyer).buy(symbol, quantity, "100.00")
+
+
+def arrears(exchange):
+    fails, debts = (exchange.run(f"clearing {each}")[each] for each in ("fails", "debts"))
+    return [each["quantity"] for each in fails], [each["amount"] // 10_000 for each in debts]
+
+
+@either_way
+def test_proceeds_keep_their_date_in_another_partition(first, second):
+    with market("cash", 1_000, [first], [second]) as exchange:
+        ann = exchange.trader("ANN")
+        trade(exchange, "BOB", "ANN", first)
+        for quantity in (100, 11):  # the first attempt has moved the proceeds
+            with pytest.raises(Rejected, match="settled in time"):
+                ann.buy(second, quantity, "100.00")
+            assert (ann.portfolio().buying_power, ann.portfolio().withdrawable) == (1_000, 1_000)
+        trade(exchange, "ANN", "BOB", second, 10)
+        exchange.jump_to("2027-03-02T10:00")
+        trade(exchange, "ANN", "BOB", second)
+        exchange.jump_to("2027-03-03T10:00")
+        assert (arrears(exchange), ann.portfolio().settled_cash) == (([], []), 0)
+
+
+def test_the_proceeds_of_shares_that_are_never_delivered_pay_for_nothing():
+    with market("house") as exchange:
+        trade(exchange, "BOB", "ANN", "AAA")
+        trade(exchange, "ANN", "BOB", "ZZZ")
+        exchange.jump_to("2027-03-03T10:00")
+        assert arrears(exchange) == ([-100, 100], [10_000])
+        assert exchange.trader("ANN").portfolio().call
+
+
+@pytest.mark.parametrize("has_relay", [True, False])
+def test_a_funded_house_account_settles_on_its_day(has_relay):
+    with market("house", 100_000, same_day=["ZZZ"]) as exchange:
+        ann = exchange.trader("ANN")
+        ann.buy("AAA", 1, "95.00", time_in_force="GTC")
+        if not has_relay:
+            exchange.kill("partition-1/relay")
+        trade(exchange, "ANN", "BOB", "ZZZ")
+        if has_relay:
+            exchange.run("market end-day")
+            assert exchange.run("clearing settle")["run"]["delivered"] == 100
+        else:
+            exchange.jump_to("2027-03-02T00:01")
+            exchange.restart("partition-1/relay")
+            exchange.jump_to("2027-03-02T00:02")
+        assert (arrears(exchange), len(ann.open_orders())) == (([], []), 1)
+        exchange.run("accounts withdraw BOB 1010000 --yes")
+
+
+def test_a_settlement_credit_counts_once_and_in_any_partition():
+    with market("house") as exchange:
+        exchange.run("clearing member ANN --credit 15000")
+        trade(exchange, "ANN", "BOB", "ZZZ")
+        exchange.jump_to("2027-03-03T10:00")
+        assert arrears(exchange) == ([], [])
+        trade(exchange, "ANN", "BOB", "AAA")
+        exchange.jump_to("2027-03-05T10:00")
+        assert arrears(exchange) == ([50], [5_000])
+
+
+def test_a_debt_sells_shares_of_another_partition_and_lasts_until_they_settle():
+    with market("house", shares=["AAA"]) as exchange:
+        ann = exchange.trader("ANN")
+        trade(exchange, "ANN", "BOB", "ZZZ", 40)
+        exchange.trader("BOB").buy("AAA", 100, "100.00", time_in_force="GTC")
+        exchange.jump_to("2027-03-03T10:00")
+        assert (ann.positions()["AAA"].quantity, bool(ann.portfolio().call)) == (60, True)
+        exchange.jump_to("2027-03-05T10:00")
+        assert (arrears(exchange), ann.portfolio().call) == (([], []), None)
