@@ -63,9 +63,10 @@ def test_a_funded_house_account_settles_on_its_day(has_relay):
     with market("house", 100_000, same_day=["ZZZ"]) as exchange:
         ann = exchange.trader("ANN")
         ann.buy("AAA", 1, "95.00", time_in_force="GTC")
+        exchange.trader("BOB").sell("ZZZ", 100, "100.00")
         if not has_relay:
             exchange.kill("partition-1/relay")
-        trade(exchange, "ANN", "BOB", "ZZZ")
+        ann.buy("ZZZ", 100, "100.00")
         if has_relay:
             exchange.run("market end-day")
             assert exchange.run("clearing settle")["run"]["delivered"] == 100

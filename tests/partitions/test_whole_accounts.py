@@ -6,6 +6,7 @@ import pytest
 from support.partitioned import BUY, SELL, SHORT, SYMBOLS, UNIT, Partitioned, names
 
 from replicated_exchange.oms.accounts.limits import Limits, Scope, Setter
+from replicated_exchange.oms.commands import AllocateShares
 from replicated_exchange.oms.commands import CommandKind as Kind
 from replicated_exchange.oms.events import RejectReason
 from replicated_exchange.oms.partitions.queries import partition_warnings
@@ -281,7 +282,9 @@ def test_an_allocation_fetches_the_cash_of_its_accounts(count, cash, is_refused)
     assert market.operate(0, Kind.SET_CLEARING_MEMBER, "ANN", 0, False, True) == ""
     market.buy("NVDA", 100)
     orders, shares = ((0, f"O{market.orders}"),), (("BOB", 50), ("CAT", 50))
-    market.apply(min(count - 1, 1), (Kind.ALLOCATE_SHARES, "ANN", 99, "A", "", orders, shares))
+    market.apply(
+        min(count - 1, 1), AllocateShares(Kind.ALLOCATE_SHARES, "ANN", 99, "A", "", orders, shares)
+    )
     market.relay()
     (answer,) = market.seen("AllocationAnswered", "ANN")
     assert (bool(answer.refusal), market.shares("NVDA")) == (is_refused, 100 * is_refused)

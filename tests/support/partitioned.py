@@ -32,7 +32,7 @@ from replicated_exchange.oms.trading.restore_renumbering import count_from, renu
 START_NS = 1_803_913_200 * 10**9
 """Monday, 1 March 2027, at 10:00 in New York."""
 UNIT = 10_000
-BUY, SELL, SHORT = 1, 2, 3
+BUY, SELL, SHORT = 1, 2, 5
 SYMBOLS = {1: ("AAPL", "NVDA", "TSLA"), 2: ("AAPL", "NVDA"), 3: ("AAPL", "NVDA", "TSLA")}
 """With several partitions, each has the symbol at its number."""
 
