@@ -97,8 +97,8 @@ class Duplicates:
             while session.unchecked and not leg.is_down and name in link.owners:
                 if link.is_ready and not (leg.parked or leg.unanswered.count):
                     with suppress(TimeoutError):
-                        asked = name, int(leg.ids.is_behind), *names
-                        return await catalog.USE_OF_IDS.query(link.client.query, *asked)
+                        ask, only_open = link.client.query, int(leg.ids.is_behind)
+                        return await catalog.USE_OF_IDS.query(ask, name, only_open, *names)
                 await asyncio.tasks.sleep(_POLL_S)
         return USED if leg.ids.has_recently(names) else UNUSED
 
