@@ -223,7 +223,7 @@ class Steps:
             if process.kind is NODE:
                 return obstacle_of(process.number, statuses)
             why = system.run(readiness(process.http, has_https=has_https(self.config, process)))
-            if waits_in_order(why):
+            if waits_in_order(why) or "recovery confirm-restore" in why:  # that needs an operator
                 return ""
             return "" if why == waiting_text(self.config.sites) and self._site_waits() else why
 

@@ -927,6 +927,7 @@ SITES = (
         "depends_on_other_site",
         always(False),
         also=((SiteMember, "_later_sites", always([])),),
+        also=((Doubt, "ends_with", always(True)),),
     ),
     _of_sites(
         "sites: a longer lease counts later",
