@@ -24,12 +24,13 @@ from replicated_exchange.oms.handlers.sessions import ONLY_CANCELS, open_ahead
 from replicated_exchange.oms.handlers.targets import by_number
 from replicated_exchange.oms.members import MEMBER_COMMANDS
 from replicated_exchange.oms.operators.declaration import Handler
-from replicated_exchange.oms.partitions.catching_up import while_catching_up
-from replicated_exchange.oms.partitions.waits import carry_out
+from replicated_exchange.oms.partitions.catching_up import end_line, while_catching_up
+from replicated_exchange.oms.partitions.waits import MAY_WAIT, carry_out
 from replicated_exchange.oms.refusals import refusal_event
 from replicated_exchange.oms.state import waiting_commands, work
 from replicated_exchange.oms.state.exchange_state import ExchangeState
 from replicated_exchange.oms.state.fair_access import line_of
+from replicated_exchange.oms.state.partitions import RETURN_LINE
 from replicated_exchange.oms.state.sessions import Session
 from replicated_exchange.oms.state.waiting_commands import Waiter
 from replicated_exchange.oms.state.work import JobKind
@@ -83,7 +84,8 @@ class Dispatcher:
         state = self._state
         is_of_session = command[0] in _OF_SESSIONS
         has_queues = state.work.busy or state.waiting.count or state.waiting.paused
-        if has_queues or state.waiting.reserved or state.fair_access.waiting:
+        has_delays = state.fair_access.waiting or state.partitions.queues_until_ns
+        if has_queues or state.waiting.reserved or has_delays:
             if is_of_session and (events := self._queue_if_needed(command)) is not None:
                 return events
             if command[0] == _GATEWAY_LOST:
@@ -247,8 +249,11 @@ class Dispatcher:
 
     def _awaited_line(self, session: Session, command: Command, time_ns: int) -> str:
         """The line in which a command of this time waits because it could change what a delayed
-        order of its firm does; otherwise "". That would be a free option."""
+        order of its firm does; otherwise "". That would be a free option. An order also waits
+        briefly for a partition that catches up."""
         state, declared, order_id = self._state, _OF_SESSIONS[command[0]], 0
+        if state.partitions.queues_until_ns and command[0] in MAY_WAIT:
+            return RETURN_LINE
         if not state.fair_access.waiting:
             return ""
         if declared.cancels_many and (
@@ -334,7 +339,9 @@ class Dispatcher:
         state = self._state
         count = state.waiting.count
         events = self._serve(1)
-        if state.waiting.count >= count:
+        if state.waiting.count >= count and state.partitions.queues_until_ns:
+            end_line(state)
+        elif state.waiting.count >= count:
             if not (state.work.busy or state.waiting.paused or state.waiting.reserved):
                 events += release_until(state, 2**64, b"") + end_requests(state, 2**64)
             for _, symbol in state.work.of_instruments():

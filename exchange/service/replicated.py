@@ -345,7 +345,7 @@ class ExchangeService(Service):
 
     def has_timer(self) -> bool:
         partitions = self.state.partitions
-        asks = partitions.peers and any(partitions.wants.values())
+        asks = partitions.peers and (partitions.queues_until_ns or any(partitions.wants.values()))
         return bool(self.state.fair_access.instruments or asks)
 
     def timer_ns(self) -> int | None:

@@ -13,6 +13,7 @@ from typing import Any, Final
 from replicated_exchange.clients.fix_client import FixClient
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.settings import Address
+from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.output import say
 from replicated_exchange.harness.bench.figures import NS_PER_US, Facts, percentiles
 from replicated_exchange.harness.bench.flow import BUY, SELL
@@ -183,6 +184,7 @@ async def lose_each_partition(seconds: float) -> Facts:
                     problems.append(f"partition {other} has not taken every funded order")
                 await asyncio.gather(*map(exchange.restart, nodes))
                 await exchange.partition(lost).wait_until_whole()
+                await wait_for(partial(_matches, config), "it has caught up", _ANSWER_TIMEOUT_S)
             await asyncio.sleep(1)
         problems += await _reconcile(exchange, members)
     ledgers = [each.ledger for each in members.values()]
@@ -191,6 +193,10 @@ async def lose_each_partition(seconds: float) -> Facts:
         "refused_while_away": sum(each.refused_while_away for each in ledgers),
         "problems": problems,
     }
+
+
+async def _matches(config: Config) -> bool:
+    return "unread" not in await ask(config, "partition")
 
 
 async def _reconcile(exchange: LocalExchange, members: dict[str, _Member]) -> list[str]:

@@ -16,7 +16,7 @@ from replicated_exchange.oms.operators.declaration import OperatorCommand, Sende
 from replicated_exchange.oms.operators.settings import Field, Setting, never_safer, settings_at
 from replicated_exchange.oms.price import format_exactly, money_text
 from replicated_exchange.oms.state.exchange_state import ExchangeState
-from replicated_exchange.oms.state.partitions import Topic
+from replicated_exchange.oms.state.partitions import RETURN_WAIT_NS, Topic
 from replicated_exchange.oms.trading import lost_history
 from replicated_exchange.oms.trading.partition_cash import ask_for_kept_cash
 
@@ -62,6 +62,7 @@ def _keep_cash(state: ExchangeState, command: Command) -> list[Event]:
 def _catch_up(state: ExchangeState, command: Command) -> list[Event]:
     partitions = state.partitions
     partitions.returned_ns, partitions.unread = state.last_time_ns, dict.fromkeys(partitions.peers)
+    partitions.queues_until_ns = state.last_time_ns + RETURN_WAIT_NS
     state.note_partitions()
     return []
 

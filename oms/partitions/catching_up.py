@@ -1,8 +1,9 @@
 """A partition that was away reads the outboxes of all others before it matches again.
 
-Meanwhile its clock stands still, it rejects orders, and a cancel gives no other order a turn. Halts
-and their cancels take effect as they arrive. An opening and the end of a day make auctions trade,
-so they wait until all halts are known. See docs/internals/partitions.md, "After an outage".
+Meanwhile its clock stands still, and a cancel gives no other order a turn. New orders wait briefly,
+and are then rejected. Halts and their cancels take effect as they arrive. An opening and the end of
+a day make auctions trade, so they wait until all halts are known.
+See docs/internals/partitions.md, "After an outage".
 """
 
 from __future__ import annotations
@@ -16,6 +17,7 @@ from replicated_exchange.oms.operators.declaration import Handler
 from replicated_exchange.oms.partitions.halts import follow_deferred
 from replicated_exchange.oms.partitions.waits import carry_out
 from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.partitions import RETURN_LINE
 from replicated_exchange.oms.state.trading_state import COLLECTING, TRADING
 from replicated_exchange.oms.state.work import JobKind
 from replicated_exchange.oms.trading.market_change_stages import submit_for
@@ -35,6 +37,8 @@ def while_catching_up(state: ExchangeState, handler: Handler, command: Command) 
     """Call the handler of any command but a tick, and end the wait if nothing is left of it."""
     partitions, kind = state.partitions, command[0]
     is_tick = kind == CommandKind.CLOCK_TICK or (kind == CommandKind.WORK_BRIEFLY and command[1])
+    if 0 < partitions.queues_until_ns <= state.last_time_ns:
+        end_line(state)
     events = [] if is_tick else carry_out(state, handler, command)
     if partitions.unread or not (is_tick or kind in _MAY_END_IT) or not partitions.returned_ns:
         return events
@@ -42,6 +46,12 @@ def while_catching_up(state: ExchangeState, handler: Handler, command: Command) 
     if partitions.deferred or _has_work(state) or (_needs_the_leader(state) and not is_tick):
         return events
     return events + _match_again(state)
+
+
+def end_line(state: ExchangeState) -> None:
+    """Let the orders that have waited get their answers."""
+    state.partitions.queues_until_ns = 0
+    state.waiting.release(RETURN_LINE)
 
 
 def _has_work(state: ExchangeState) -> bool:
@@ -68,6 +78,7 @@ def _match_again(state: ExchangeState) -> list[Event]:
     """The tick comes first, so that no order meets an expired one or a market that has closed."""
     state.partitions.returned_ns = 0
     state.note_partitions()
+    end_line(state)
     events = clock_tick(state, _TICK)
     for listing in state.listings.values():
         if listing.special and listing.trading_state == TRADING:

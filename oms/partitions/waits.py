@@ -25,7 +25,7 @@ from replicated_exchange.oms.state.partitions import Attempt, CashLacking, Purpo
 from replicated_exchange.oms.state.sessions import Session
 from replicated_exchange.oms.trading.work import spend
 
-_MAY_WAIT: Final = frozenset(
+MAY_WAIT: Final = frozenset(
     {
         *(CommandKind.ENTER_ORDER, CommandKind.ENTER_NUMBERED_ORDER, CommandKind.CHANGE_ORDER),
         *(CommandKind.ENTER_NOTIONAL_ORDER, CommandKind.ENTER_LINKED_ORDERS),
@@ -65,7 +65,7 @@ def carry_out(
     """Call the handler of a command in a partition. If its order has to wait, put it at the head of
     its session's queue."""
     allocates = command[0] == CommandKind.ALLOCATE_SHARES and state.is_divided
-    session = state.sessions.get(command[1]) if command[0] in _MAY_WAIT or allocates else None
+    session = state.sessions.get(command[1]) if command[0] in MAY_WAIT or allocates else None
     if session is None or session.guard is None:
         return handler(state, command)
     partitions, names, allowance = state.partitions, session.names, _allowance_of(session.guard)

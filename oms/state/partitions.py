@@ -26,6 +26,9 @@ END_DAY: Final = "END_DAY"
 _SECOND_NS: Final = 10**9
 _REQUESTS_PER_S: Final = 200
 _CASH_LINE: Final = "cash "
+RETURN_LINE: Final = "catching up"
+"""The line of the orders that arrive in the first RETURN_WAIT_NS after an outage."""
+RETURN_WAIT_NS: Final = 2 * _SECOND_NS
 
 
 class Topic(IntEnum):
@@ -222,6 +225,7 @@ _HEAD: Final = (
     *("number", "founded_ns", "since_ns", "version", "announced", "asked_ns", "duty_ns", "cursor"),
     *("round_ns", "round_cursor"),
 )
+_RETURN: Final = ("returned_ns", "queues_until_ns")
 _TABLES: Final = (
     *(
         "mute",
@@ -241,7 +245,7 @@ _TABLES: Final = (
 class Partitions:
     """`peers` is empty while the exchange has one partition."""
 
-    __slots__ = (*_HEAD, *_TABLES, "attempt", "answers", "halts", "peers", "returned_ns", "wants")
+    __slots__ = (*_HEAD, *_TABLES, *_RETURN, "attempt", "answers", "halts", "peers", "wants")
 
     def __init__(self, rows: Iterable[Sequence[Any]] = ()) -> None:
         """Start alone, or restore from the result of `rows`."""
@@ -278,6 +282,7 @@ class Partitions:
         self.halted_ns: dict[str, int] = {}  # when operators have halted single instruments
         self.returned_ns = 0
         """Since when it catches up (oms/partitions/catching_up.py); otherwise 0."""
+        self.queues_until_ns = 0  # the end of RETURN_LINE; 0 afterwards
         self.unread: dict[int, None] = {}  # the partitions that it has not read to the end since
         self.deferred: dict[tuple[str, int], tuple[Any, ...]] = {}
         """By name and source: the actions and openings that wait until all are read."""
@@ -306,8 +311,8 @@ class Partitions:
             case "want", (purpose, account, *fields):
                 self.wants[purpose][account] = want = Want(*fields)
                 want.standings = tuple((peer, Standing(*each)) for peer, each in want.standings)
-            case "returned", (time_ns,):
-                self.returned_ns = time_ns
+            case "returned", _:
+                self.returned_ns, self.queues_until_ns = values
             case "stop", (subject, number, *halt):
                 self.halts.setdefault(subject, {})[number] = halt[0], halt[1]
             case _:
@@ -334,7 +339,7 @@ class Partitions:
         for subject, halts in self.halts.items():
             yield from (("stop", subject, number, *halt) for number, halt in halts.items())
         if self.returned_ns:
-            yield "returned", self.returned_ns
+            yield "returned", self.returned_ns, self.queues_until_ns
         for name in _TABLES:
             yield from ((name, *row) for row in getattr(self, name).items())
 
@@ -419,12 +424,17 @@ class Partitions:
             refused[account] = min(until_ns, now_ns + _SECOND_NS)
 
     def holds_line(self, line: str) -> bool:
-        """Whether a line is that of an account whose orders still wait for cash."""
+        """Whether the orders of a line still wait for cash, or for the partition to catch up."""
+        if line == RETURN_LINE:
+            return self.queues_until_ns > 0
         return line.startswith(_CASH_LINE) and line[len(_CASH_LINE) :] in self.wants[Purpose.ORDER]
 
     def next_deadline_ns(self) -> int | None:
         firsts = (next(iter(wants.values())) for wants in self.wants.values() if wants)
-        return min((each.deadline_ns for each in firsts), default=None)
+        deadline_ns = min((each.deadline_ns for each in firsts), default=None)
+        if self.queues_until_ns:
+            return min(self.queues_until_ns, deadline_ns or self.queues_until_ns)
+        return deadline_ns
 
     def moved(self, account: str) -> int:
         """All cash that a sub-account has received from the others, less all that it sent."""

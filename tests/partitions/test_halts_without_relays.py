@@ -29,7 +29,11 @@ async def order(exchange, session, side):
     terms = f"N{(number := next(_numbers))}", "NVDA", side, 2, 0, 1, 100_0000
     nodes = node_addresses(exchange.partitions[1].config)
     command = Kind.ENTER_ORDER, session, number, "", *terms
-    last = decode((await admin.submit(nodes, command, owners=(session,)))[-1])
+
+    def answers(events):
+        return [each for each in map(decode, events) if hasattr(each, "cl_ord_id")]
+
+    last = answers(await admin.submit(nodes, command, owners=(session,), is_done=answers))[-1]
     return RejectReason(last.reason).name if type(last) is OrderRejected else type(last).__name__
 
 
@@ -69,7 +73,6 @@ async def test_nodes_that_return_before_their_relay_fill_no_canceled_order(tmp_p
         for name in frozen:
             exchange.resume(name)
         assert await sell(exchange) == "PARTITION_AWAY"
-        await asyncio.sleep(1.1)  # a node keeps its warnings for a moment
         assert "has read the halts of partition 0" in (await exchange.command("status")).stdout
         await start(exchange, RELAY)
         assert await sell(exchange) == "OrderAccepted"

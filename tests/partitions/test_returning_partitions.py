@@ -11,6 +11,7 @@ from replicated_exchange.oms.accounts.limits import Scope, Status
 from replicated_exchange.oms.commands import CommandKind as Kind
 from replicated_exchange.oms.events import OF_THE_ROUTER, RejectReason, TradingState
 from replicated_exchange.oms.events.kyc import KycState
+from replicated_exchange.oms.state import waiting_commands
 from replicated_exchange.oms.terms import Instruction, Terms
 
 SECOND = 10**9
@@ -93,6 +94,7 @@ class Lab(Partitioned):
         return self.state(1).listings["NVDA"].trading_state
 
     def rejection(self):
+        self.advance(2, relays=False)
         [answer] = self.order("CYD", "NVDA", BUY, 1, 50, relays=False)
         return (answer.reason, answer.found) if names([answer]) == ["OrderRejected"] else None
 
@@ -173,6 +175,25 @@ def test_it_waits_for_a_new_page_of_each_partition_or_for_an_operator():
     assert not lab.state(1).lost_history.refusal()
 
 
+@pytest.mark.parametrize("ending", ["relay", "time", "full queue"])
+def test_the_first_orders_wait_for_the_relay_in_their_order(ending, monkeypatch):
+    monkeypatch.setattr(waiting_commands, "WAITING_MAX", 3)
+    lab = Lab()
+    lab.enter("ANN", BUY, 100)
+    lab.miss(KILL, REINSTATE)
+    for name, side in (("MM", SELL), ("CYD", BUY), ("BOB", BUY)):
+        assert names(lab.order(name, "NVDA", side, 10, 100, relays=False)) == []
+    lab.reload(1, lab.backup(1))
+    if ending == "time":
+        lab.advance(2, relays=False)
+    elif ending == "full queue":
+        lab.order("MM", "NVDA", SELL, 10, 100, relays=False)
+    lab.relay()
+    rejected = names(lab.logs[1]).count("OrderRejected")
+    assert rejected == {"relay": 0, "time": 3, "full queue": 4}[ending]
+    assert lab.traders() == (set() if rejected else {"MM", "CYD"})
+
+
 def test_it_catches_up_with_a_home_that_has_not_finished_its_upgrade():
     lab = Lab()
     lab.services[0].follow_rules(6)
@@ -204,7 +225,7 @@ def test_delayed_orders_wait():
     for name, side in (("MM", SELL), ("ANN", BUY), ("BOB", BUY)):
         lab.enter(name, side, 100)
     lab.miss(KILL, REINSTATE)
-    lab.apply(1, lab.services[1].timer_command(b"", False))
+    lab.advance(2, relays=False)
     assert (lab.traders(), lab.services[1].timer_ns()) == (set(), None)
     lab.relay()
     lab.advance(1)
