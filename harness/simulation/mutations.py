@@ -926,8 +926,7 @@ SITES = (
         site_member,
         "depends_on_other_site",
         always(False),
-        also=((SiteMember, "_later_sites", always([])),),
-        also=((Doubt, "ends_with", always(True)),),
+        also=((SiteMember, "_later_sites", always([])), (Doubt, "ends_with", always(True))),
     ),
     _of_sites(
         "sites: a longer lease counts later",
