@@ -40,7 +40,7 @@ async def check_balances(exchange, file):
     assert [row["amount"] for row in books] == [CASH]
     cash = (await exchange.verb("clearing", "check"))["cash"]
     assert cash["under_way"] == 0
-    assert cash["from_banks"] == sum(each.cash for each in exchange.config.accounts) * UNIT
+    assert cash["from_banks"] == (1 + sum(each.cash for each in exchange.config.accounts)) * UNIT
     file.write_text(f"date,account,asset,quantity\n{DAY},ACC4,cash,1000000\n")
     assert not (await exchange.verb("clearing", "reconcile", file, "--only-listed"))["breaks"]
 
@@ -63,7 +63,7 @@ async def test_the_next_close_gives_right_balances(tmp_path, is_new):
         await asyncio.sleep(3)
         if not is_new:
             await exchange.verb("recovery", "skip-gap", "--yes", "--partition", 0)
-        await exchange.verb("risk", "set-mark", "AAPL", "100")  # the store's next event
+        await exchange.verb("accounts", "deposit", "ACC1", "1")  # the store continues here
         await asyncio.sleep(3)
         await exchange.restart("partition-1/relay")
         await exchange.catch_up()
