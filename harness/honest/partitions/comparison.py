@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Sequence
+from datetime import datetime
+from enum import StrEnum
 from decimal import Decimal
 from typing import Any, Final
 
@@ -17,12 +19,26 @@ _SUMMED: Final = ("quantity", "amount", "fee", "unsettled_quantity")
 _INCIDENTAL: Final = ("time_ns", "reference", "note")
 
 
+_LATER_S: Final = 3
+
+
+class Difference(StrEnum):
+    """The rows of "Differences from one partition" in docs/reference/partitions.md that a story
+    can meet."""
+
+    LATER = "the time of a call"
+    FAILS = "the fails of a defaulter"
+    HELD = "held gains"
+
+
 class Comparison:
     """`exchanges` has one partition, two, and so on."""
 
     def __init__(self, seed: Seed, exchanges: Sequence[Exchange]) -> None:
         self.seed, self.exchanges, self.oracle = seed, exchanges, exchanges[0]
         self._open: list[tuple[str, list[Order]]] = []
+        self._sent_at: list[datetime] = []
+        """The second of the last order, by the clock of each exchange."""
 
     def same(self, subject: str, of: str, values: Sequence[object]) -> bool:
         """Complain unless all exchanges have the value of the oracle."""
@@ -35,6 +51,13 @@ class Comparison:
                 )
                 return False
         return True
+
+    def _allow(self, difference: Difference, values: list[Any], fits: Callable[[int], bool]) -> None:
+        """Count each value whose place `fits` a difference, and replace it by that of the oracle."""
+        for place, value in enumerate(values):
+            if value != values[0] and fits(place):
+                self.seed.note(f"allowed differences ({difference})", f"{value}, not {values[0]}")
+                values[place] = values[0]
 
     def everywhere(self, act: Callable[[Exchange], object]) -> None:
         for each in self.exchanges:
@@ -76,6 +99,7 @@ class Comparison:
                 return error
 
         answers = [*map(attempt, self.exchanges)]
+        self._sent_at = [each.now.replace(microsecond=0) for each in self.exchanges]
         reasons = [each.reason if isinstance(each, Rejected) else None for each in answers]
         if not self.same("rejections", f"{text} {answers}", reasons):
             raise Ended
@@ -109,6 +133,15 @@ class Comparison:
         for name in Portfolio._fields[2:-2]:
             self.same(name, account, [getattr(each, name) for each in views])
         return views[0]
+
+    def compare_time_of_call(self, account: str) -> None:
+        """For a call that the last order has caused."""
+        calls = [each.trader(account).get("/v1/portfolio")["call"] for each in self.exchanges]
+        if all(calls):
+            pairs = zip(calls, self._sent_at, strict=True)
+            delays = [(datetime.fromisoformat(call["since"]) - at).seconds for call, at in pairs]
+            self._allow(Difference.LATER, delays, lambda n: 0 < delays[n] - delays[0] <= _LATER_S)
+            self.same("seconds until the call", account, delays)
 
     def compare_statements(self, account: str, month: str) -> None:
         """They have each fill with the day on which it has settled, and the fails of each run."""

@@ -208,8 +208,7 @@ class Outages:
         for name in ACCOUNTS:
             members.trader(name).close()
         names = [name for each in lost for name in self._kill(each)]
-        self._run(f"reset --for-restore --yes {scope}")
-        self.exchange.run(f"restore --yes {scope}", backup)
+        self.exchange.run(f"restore --replace --yes {scope}", backup)
         bank.undo(kept, self._symbols(lost))
         self._start(sorted(names, key=lambda name: ("node" not in name, "relay" not in name)))
         self.exchange.advance(seconds=2)
@@ -221,7 +220,7 @@ class Outages:
     def _reopen(self, symbol: str) -> None:
         """The saver cancels again late in the call. The bidder relies on its kill switch."""
         members = self.members
-        self._run("recovery confirm-restore --book-again --yes")
+        self._run("recovery confirm-restore --yes")
         sale = members.send(FUND, symbol, -20, members.bids[symbol] + SPREAD / 2)
         members.ask_for_too_much(SAVER)
         self._wait(AUCTION_S // 2)

@@ -7,6 +7,7 @@ import time
 import traceback
 from collections.abc import Callable
 from contextlib import ExitStack, suppress
+from replicated_exchange.embedded.exchange import Exchange
 from pathlib import Path
 from typing import Any, Final
 from unittest.mock import patch
@@ -34,6 +35,8 @@ def compare(number: int, rounds: int = 2) -> Outcome:
                 stack.enter_context(running(seed, count, story.ACCOUNTS, story.POSITIONS))
                 for count in (1, 2, 3)
             ]
+            for exchange in exchanges:
+                _end_a_follower(exchange)
             story.Story(Comparison(seed, exchanges)).play(rounds + 1)
 
     return _outcome(Seed(number), play)
@@ -48,6 +51,13 @@ def with_outages(number: int, rounds: int = 2) -> Outcome:
             outages.Outages(Members(seed, exchange, Bank(positions))).play(rounds + 1)
 
     return _outcome(Seed(number), play)
+
+
+def _end_a_follower(exchange: Exchange) -> None:
+    for name in exchange.running:
+        if name.endswith("node-3"):
+            exchange.kill(name)
+    exchange.settle()
 
 
 def _parsing_once() -> Callable[[dict[str, Any], Path], file.Config]:

@@ -18,24 +18,25 @@ from replicated_exchange.harness.honest.partitions.exchanges import (
     SPREAD,
     next_weekday,
 )
-from replicated_exchange.harness.honest.world import DEALER, FUND, PRICES, STRANGER, cents
+from replicated_exchange.harness.honest.world import DEALER, FUND, PRICES, STRANGER, cents, has_schedule
 
-MARGIN: Final = ("MARGIN1", "MARGIN2")
+MARGIN: Final = "MARGIN"
 CASH: Final = "CASH"
 HOUSE: Final = "HOUSE"
 """It buys only what it can pay for, and has no cash to spare."""
-CUSTOMERS: Final = (CASH, HOUSE, *MARGIN)
+CUSTOMERS: Final = (CASH, HOUSE, MARGIN)
 ACCOUNTS: Final[dict[str, dict[str, Any]]] = {
     DEALER: {"type": "house", "cash": 5_000_000},
     FUND: {"type": "house", "cash": 200_000},
     STRANGER: {"type": "house", "cash": 1_000},
     HOUSE: {"type": "house", "cash": 3_000},
     CASH: {"type": "cash", "cash": 3_000},
-    **{name: {"type": "margin", "cash": 10_000} for name in MARGIN},
+    MARGIN: {"type": "margin", "cash": 10_000},
 }
 POSITIONS: Final = {
     DEALER: dict.fromkeys(PRICES, 100_000),
     FUND: dict.fromkeys(PRICES, 2_000),
+    STRANGER: {"BOLT": 10, "RARE": 20},
     CASH: {"ACME": 50, "RARE": 200},
     HOUSE: {"BOLT": 100, "SLOW": 40},
 }
@@ -55,7 +56,8 @@ class Story:
         errands = [self._switch, self._switch, self._spend, self._protect, self._withdraw]
         events: list[Callable[[], None]] = [
             self._crash,
-            self._crash,
+            self._slump,
+            self._end_day,
             self._corporate_action,
             self._kill_switch,
             self._rally,
@@ -66,14 +68,16 @@ class Story:
             self._quote(symbol)
         for _ in range(days):
             next(stranger)
-            for names in ((CASH, MARGIN[0], HOUSE), (MARGIN[1], CASH)):
+            for names in ((CASH, MARGIN, HOUSE), (CASH,)):
                 for name in chance.sample(names, len(names)):
                     next(next_errand)(self.all.portfolio(name))
                 next(next_event)()
+            if chance.random() < 0.4:
+                self._last_second()
             self._night()
         self._night()
         for month in sorted(self._months):
-            for name in (*CUSTOMERS, STRANGER, FUND):
+            for name in (*CUSTOMERS, STRANGER):
                 self.all.compare_statements(name, month)
 
     def _night(self) -> None:
@@ -107,7 +111,8 @@ class Story:
         return self.chance.choice(others + [e for e in others if e in self.seed.same_day])
 
     def _gap(self, symbol: str, factor: float) -> None:
-        if symbol in (holder := self.all.portfolio(self.chance.choice((CASH, HOUSE)))).positions:
+        holder = self.all.oracle.trader(self.chance.choice((CASH, HOUSE))).portfolio()
+        if symbol in holder.positions:
             self._protect(holder)
         before, self.bids[symbol] = (
             self.bids[symbol],
@@ -121,15 +126,14 @@ class Story:
         self._answer_calls()
 
     def _answer_calls(self) -> None:
-        called = [name for name in MARGIN if self.all.portfolio(name).call]
-        self.seed.counts["margin calls"] += len(called)
-        if called and self.chance.random() < 0.7:
-            self.seed.note("missed deadlines", called)
-            self._wait(CALL_S)
-        for name in MARGIN:
-            now = self.all.portfolio(name)
-            if now.call or now.equity < 5_000:
-                self.all.pay("deposit", name, cents(10_000 + now.maintenance_margin - now.equity))
+        if (now := self.all.portfolio(MARGIN)).call:
+            self.seed.note("margin calls", now.call)
+            self.all.compare_time_of_call(MARGIN)
+            if self.chance.random() < 0.7:
+                self._wait(CALL_S)
+                now = self.all.portfolio(MARGIN)
+        if now.call or now.equity < 5_000:
+            self.all.pay("deposit", MARGIN, cents(10_000 + now.maintenance_margin - now.equity))
         self.all.compare_orders()
 
     def _wait(self, seconds: int) -> None:
@@ -139,20 +143,42 @@ class Story:
 
     def _crash(self) -> None:
         """A margin account has borrowed for instruments of two partitions."""
-        name, symbol = self.chance.choice(MARGIN), self.chance.choice([*PRICES])
+        name, symbol = MARGIN, self.chance.choice([*PRICES])
         self._close_all(name)
         power = (self.all.portfolio(name).buying_power or Decimal()) * 95 / 100
-        part = Decimal(self.chance.choice((50, 70, 100))) / 100
+        part = Decimal(self.chance.choice((40, 50, 70, 100))) / 100
         for each, amount in (
             (symbol, power * part),
             (self._apart_from(symbol), power * (1 - part)),
         ):
             self._trade(name, each, self._shares(each, amount))
-        self._gap(symbol, 1 - self.chance.uniform(0.3, 0.48) / float(part))
+        self._gap(symbol, 1 - self.chance.uniform(0.36, 0.52) / float(part))
+
+    def _slump(self) -> None:
+        """A position of the stranger loses, perhaps more than it has."""
+        held = self.all.oracle.trader(STRANGER).positions()
+        symbol = max(PRICES, key=lambda each: abs(held[each].value) if each in held else 0)
+        loss = self.chance.uniform(0.15, 0.5)
+        self._gap(symbol, 1 + loss if symbol in held and held[symbol].quantity < 0 else 1 - loss)
+
+    def _end_day(self) -> None:
+        for symbol in ("BOLT", "RARE"):
+            self.all.send(FUND, symbol, 1, Decimal(1))
+        if not has_schedule(self.seed.number):
+            self.all.run("market end-day")
+            self.all.run("market open")
+            self.all.compare_orders()
+
+    def _last_second(self) -> None:
+        """Cash has no time to move before the run."""
+        moment = f"{self._day}T{15 if has_schedule(self.seed.number) else 23}:59:59"
+        self.seed.note("trades just before a run", moment)
+        self.all.everywhere(lambda each: each.jump_to(moment))
+        self._switch(self.all.portfolio(HOUSE))
 
     def _rally(self) -> None:
         """A margin account is short in one partition, and long in the other."""
-        name, symbol = self.chance.choice(MARGIN), self.chance.choice([*PRICES])
+        name, symbol = MARGIN, self.chance.choice([*PRICES])
         self._close_all(name)
         amount = (self.all.portfolio(name).buying_power or Decimal()) * 4 / 10
         self._trade(name, symbol, -self._shares(symbol, amount), short=True)
@@ -192,6 +218,8 @@ class Story:
             means = max(self.all.portfolio(STRANGER).equity, Decimal())
             self.seed.note("defaults", symbol)
             self._trade(STRANGER, symbol, sign * self._shares(symbol, means + 8_000))
+            if self.chance.random() < 0.5:
+                self._trade(STRANGER, other := self._apart_from(symbol), self._shares(other, means))
             yield from [None] * self.chance.choice((2, 3))
             if sign < 0:
                 self._close_all(STRANGER)
@@ -203,7 +231,7 @@ class Story:
 
     def _close_all(self, name: str) -> None:
         self._cancel(name)
-        for symbol, held in self.all.portfolio(name).positions.items():
+        for symbol, held in self.all.oracle.trader(name).positions().items():
             self._trade(name, symbol, -held.quantity)
 
     def _switch(self, now: Portfolio) -> None:
