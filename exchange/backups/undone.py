@@ -1,4 +1,4 @@
-"""The kinds of changes that a restore or a rescue takes back. lost_list.py names each change."""
+"""The kinds of changes that a restore or a rescue takes back."""
 
 from __future__ import annotations
 

@@ -25,6 +25,7 @@ from replicated_exchange.oms.handlers.accounts import (
 from replicated_exchange.oms.handlers.bookings import check_reversal, reverse_booking, transfer_note
 from replicated_exchange.oms.operators.clearing import is_correction_of, movement_text
 from replicated_exchange.oms.operators.declaration import OperatorCommand
+from replicated_exchange.oms.operators.settings import table_text
 from replicated_exchange.oms.price import format_exactly
 from replicated_exchange.oms.state.exchange_state import ExchangeState
 from replicated_exchange.oms.trading import payments
@@ -283,9 +284,12 @@ def _book(state: ExchangeState, lost: LostPayment, first: int) -> list[Event]:
     return events + report_positions(state, (security.positions[n] for n, _ in _halves(lost)))
 
 
+def _row_text(*row: Any) -> str:
+    return f"lost event {row[0]}, {LostPayment(*row).describe()}"
+
+
 def _rows(state: ExchangeState, command: Command) -> Iterator[str]:
-    for lost in map(LostPayment._make, command[1]):
-        yield f"lost event {lost.event_seq}, {lost.describe()}"
+    yield from (_row_text(*row) for row in command[1])
     yield from (f"lost event {each} is left out" for each in command[2])
 
 
@@ -306,7 +310,7 @@ COMMANDS: Final = (
     OperatorCommand(
         kind=CommandKind.BOOK_AGAIN,
         handler=_book_again,
-        text=lambda rows, left_out: "recovery confirm-restore: book lost payments again",
+        text=lambda rows, left_out: table_text("recovery confirm-restore", rows, _row_text),
         alone=False,
         audience=Audience.STAFF,  # an event that is left out may be a KYC finding
         check=_check,

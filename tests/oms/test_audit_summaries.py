@@ -36,6 +36,7 @@ TABLES = {
         ((ACME,), rows("AB", "F", 1, 1), (("S9", "A"),), rows("AB", 1, 5_0000)),
         ("ACME at 12.50", "account A with 5.00", "account B with 5.00", "session S9"),
     ),
+    Kind.BOOK_AGAIN: ((tuple((7, 3, 2, name, 5) for name in ACCOUNTS), (88,)), (*ACCOUNTS, "88")),
     Kind.START_LEDGER: ((0, rows(ACCOUNTS, 1, 0)), ACCOUNTS),
     Kind.SET_ACCOUNT_TYPES: ((rows(ACCOUNTS, 1),), ACCOUNTS),
     Kind.ADJUST_POSITIONS: ((rows(ACCOUNTS, "AAPL", 5, 0),), (*ACCOUNTS, "AAPL")),

@@ -119,7 +119,7 @@ TEXTS: dict[int, tuple[tuple[Any, ...], str]] = {
     CommandKind.BUST_TRADES: ((6, 3, ""), "bust 3 trades"),
     CommandKind.START_LEDGER: ((0, 9), "risk start"),
     CommandKind.SET_ACCOUNT_TYPES: ((1,), "accounts type (1 row)"),
-    CommandKind.BOOK_AGAIN: ((2, 0), "recovery confirm-restore: book lost payments again"),
+    CommandKind.BOOK_AGAIN: ((2, 0), "recovery confirm-restore (2 rows)"),
     CommandKind.SET_PAYMENT_LIMIT: ((500_0000,), "accounts payment-limit 500.00"),
     CommandKind.CORRECT_DIVIDEND: (
         ("AAPL", 3, 25_000_000, 0, 2027_01_12, False),

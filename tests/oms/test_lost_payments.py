@@ -4,7 +4,10 @@ import pytest
 from operator_lab import MILLION, Operators
 from support.driver import of_kind
 
-from replicated_exchange.exchange.backups.lost_effects import (
+from replicated_exchange.cluster.gaps import Gap
+from replicated_exchange.cluster.upgrades import Upgrades
+from replicated_exchange.exchange.lost_events.copies import Copy, Loss, Span, merged, open_ends
+from replicated_exchange.exchange.lost_events.effects import (
     KINDS,
     Found,
     items_in,
@@ -119,6 +122,26 @@ def test_each_payment_is_booked_once_however_many_histories_have_it(story):
 def test_a_backup_of_a_release_remembers_what_is_booked_again(rules):
     lost = History(1).give(cash(-7), shares(3))
     assert History(2, rules=rules).book_again(lost).book_again(lost).balances() == lost.balances()
+
+
+def test_earlier_rules_admit_the_command_only_while_a_loss_is_unconfirmed():
+    now, commands = History(2, rules=6), [(Kind.BOOK_AGAIN, (), (5,))]
+    rules = Upgrades(now.replica, None, None)
+    rules.proposed = lambda term: 6
+    assert rules.known_among(commands, 1) == []
+    now.state.lost_history.gaps[APART] = 1
+    assert rules.known_among(commands, 1) == commands
+
+
+def test_a_replaced_leader_gives_way_and_only_a_majority_shows_the_end():
+    def log(node, term, last, *found):
+        own = {"log_end": (term, last), "nodes": {node}, "voters": (1, 2, 3)}
+        return Copy("", [Found(n, 0, (node,), False) for n in found], [Span(11, last, 0)], **own)
+
+    copies, loss = [log(1, 4, 13, 12, 13), log(2, 5, 20, 13)], Loss("x", [Gap(10, 99)])
+    assert merged(copies) == copies[1].found
+    assert [each.last for each in open_ends(copies, loss)] == [20]
+    assert open_ends([*copies, log(3, 5, 18)], loss) == []
 
 
 def test_a_back_office_that_repeats_its_payments_pays_nothing():

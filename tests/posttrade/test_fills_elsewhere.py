@@ -14,6 +14,8 @@ from support.seeds import seeds
 from support.store_check import assert_equals_events
 from surveillance_lab import DAY_S, Market
 
+from replicated_exchange.cluster.gaps import Gap
+from replicated_exchange.exchange.lost_events.effects import Found, items_in, matters
 from replicated_exchange.gateway.records.store_search import _order
 from replicated_exchange.matching.types import BUY, SELL, OrderType, Side, TimeInForce
 from replicated_exchange.oms.accounts.corporate_action_entitlements import ActionKind
@@ -37,6 +39,7 @@ from replicated_exchange.posttrade.reports import lists
 from replicated_exchange.posttrade.reports.selection import NEVER_NS, Selection
 from replicated_exchange.posttrade.store import upkeep
 from replicated_exchange.posttrade.store.connect import connect
+from replicated_exchange.posttrade.store.lost_rows import outside_events
 
 ROUTABLE = int(Instruction.ROUTABLE)
 VENUES = CommandKind.SET_ROUTING, False, 5_000, (("NORTH", 3_000, 0), ("SOUTH", -1_000, 0))
@@ -126,6 +129,23 @@ def test_the_store_has_them_as_executions_and_not_as_trades(new_store):
         upkeep.cut_back(database, database.state(), kept)
         database.commit()
     assert set(select(lab.location, "SELECT venue FROM routes_view")) == {("NORTH",)}
+
+
+def test_lost_fills_are_booked_again_from_the_store_and_its_rows_aside(new_store, lab):
+    lost = monday(Routing(new_store()))
+    assert lost.listed("routes", lists.ROUTE_COLUMNS)
+    with closing(connect(lost.location, writes=True)) as database:
+        database.begin()
+        (kept,) = database.one("SELECT max(event_seq) FROM executions WHERE match_number = 2")
+        upkeep.cut_back(database, database.state(), kept)
+        events = sorted(Found(*each) for each in outside_events(database, Gap(0, 10**9)))
+    items = items_in([each for each in events if matters(each.event)], bool)
+    fills = tuple(tuple(each.payment) for each in items if each.payment.is_fill and each.is_open)
+    lab.give("A", 100)
+    lab.open(MONDAY)
+    lab.trade("A", "B", 10, "10.00")
+    lab.do(CommandKind.BOOK_AGAIN, fills, ())
+    assert [*map(lab.as_traded, "AB")] == [*map(lost.as_traded, "AB")]
 
 
 def test_statements_histories_and_notifications_name_the_venue(lab):

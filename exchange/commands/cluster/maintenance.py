@@ -184,8 +184,8 @@ def rescue(
         stopped,
     )
     from replicated_exchange.exchange.backups.later_history import better_than, told_by_witness
-    from replicated_exchange.exchange.backups.lost_list import undone_after
     from replicated_exchange.exchange.backups.process_folders import folders_ahead, is_rescued
+    from replicated_exchange.exchange.lost_events.listing import undone_after
     from replicated_exchange.exchange.service.replicated import ExchangeService
 
     check_nodes(config, "--as", node_id)

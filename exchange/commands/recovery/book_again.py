@@ -12,8 +12,11 @@ from replicated_exchange.cluster.gaps import Gap, Gaps
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.reader import Position
 from replicated_exchange.exchange.backups.holdings import answering_nodes
-from replicated_exchange.exchange.backups.lost_copies import Loss, Places, copies_of, merged
-from replicated_exchange.exchange.backups.lost_effects import (
+from replicated_exchange.exchange.commands.nodes import act, ask_one, proposals_in
+from replicated_exchange.exchange.commands.records.events import event_reader
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.lost_events.copies import Loss, Places, copies_of, merged
+from replicated_exchange.exchange.lost_events.effects import (
     KINDS,
     Found,
     Item,
@@ -21,10 +24,7 @@ from replicated_exchange.exchange.backups.lost_effects import (
     matters,
     with_repetitions,
 )
-from replicated_exchange.exchange.backups.lost_list import Undone
-from replicated_exchange.exchange.commands.nodes import act, ask_one, proposals_in
-from replicated_exchange.exchange.commands.records.events import event_reader
-from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.lost_events.listing import Undone
 from replicated_exchange.oms.commands import CommandKind
 from replicated_exchange.oms.operators.lost_payments import ROWS_MAX, Standing
 from replicated_exchange.oms.operators.outcomes import Outcome, result_of

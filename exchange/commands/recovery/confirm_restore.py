@@ -40,7 +40,7 @@ from replicated_exchange.oms.operators.confirmations import CONFIRMING
 from replicated_exchange.oms.queries import catalog
 
 if TYPE_CHECKING:
-    from replicated_exchange.exchange.backups.lost_copies import Places
+    from replicated_exchange.exchange.lost_events.copies import Places
 
 _ALL: Final = "all"
 _LOOK_EVERY_S: Final = 0.2
@@ -135,8 +135,8 @@ def _turns(
 ) -> list[_Turn]:
     """Read all copies. A path that has none is a mistake, which must not pass for an empty list."""
     from replicated_exchange.exchange.backups.containers import as_folder
-    from replicated_exchange.exchange.backups.lost_copies import SINGLE_FILES, Places
     from replicated_exchange.exchange.backups.manifest import BackupError
+    from replicated_exchange.exchange.lost_events.copies import SINGLE_FILES, Places
 
     with reraised(BackupError, Failed), ExitStack() as stack:
         paths = (each.parent if each.name in SINGLE_FILES else each for each in named)

@@ -13,7 +13,6 @@ from replicated_exchange.exchange import streams
 from replicated_exchange.exchange.backups import replacing
 from replicated_exchange.exchange.backups.destinations import announce_takeover, takeover_of
 from replicated_exchange.exchange.backups.later_history import lost_by_restore, told_by_witness
-from replicated_exchange.exchange.backups.lost_list import undone_after
 from replicated_exchange.exchange.backups.manifest import BackupError, Manifest, load_state
 from replicated_exchange.exchange.backups.partitions import backups_for, restoring_together
 from replicated_exchange.exchange.backups.process_folders import (
@@ -44,6 +43,7 @@ from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.config.process_table import NODE
 from replicated_exchange.exchange.erasure import restore_warnings
+from replicated_exchange.exchange.lost_events.listing import undone_after
 from replicated_exchange.exchange.output import (
     config_words,
     joined,

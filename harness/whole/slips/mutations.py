@@ -9,7 +9,8 @@ from replicated_exchange.cluster.retention.holds import Holds
 from replicated_exchange.cluster.sites import promotion, safety_keeper
 from replicated_exchange.cluster.sites.member import SiteMember
 from replicated_exchange.cluster.sites.witness import Witness
-from replicated_exchange.exchange.backups import lost_copies, make
+from replicated_exchange.exchange.backups import make
+from replicated_exchange.exchange.lost_events import copies
 from replicated_exchange.harness.simulation.mutations import Mutation, always, edited
 from replicated_exchange.harness.whole.mutations import search
 from replicated_exchange.harness.whole.slips.run import run_seed
@@ -76,7 +77,7 @@ MISTAKES: Final = (
     Mutation(
         "lost payments are booked again",
         "a withdrawal that only the old folders have is paid a second time",
-        lost_copies._Search,
+        copies._Search,
         "_keep",
         always(None),
         noticed_by="the bank pays twice",

@@ -24,12 +24,12 @@ from replicated_exchange.cluster.storage.marker import find_marker
 from replicated_exchange.cluster.storage.segment import JournalError
 from replicated_exchange.cluster.tools.rescue import RescueError, log_end
 from replicated_exchange.exchange.backups import manifest as backups
-from replicated_exchange.exchange.backups.lost_effects import KINDS, Found, matters
 from replicated_exchange.exchange.backups.post_trade import STORE, in_postgres
 from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.config.partitions import FOLDER_PREFIX
 from replicated_exchange.exchange.data_files import ASIDE, SPARE_RECORDS, STORE_FILE
+from replicated_exchange.exchange.lost_events.effects import KINDS, Found, matters
 from replicated_exchange.exchange.records.archive_location import FEW_ATTEMPTS, open_archive
 from replicated_exchange.exchange.service.replicated import ExchangeService
 from replicated_exchange.oms.events import Event

@@ -8,7 +8,8 @@ from typing import Any, NamedTuple
 
 from replicated_exchange.cluster.gaps import SHARD_NUMBERS, Gap, base_of
 from replicated_exchange.cluster.server.plain_text import plain
-from replicated_exchange.exchange.backups.lost_copies import (
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.lost_events.copies import (
     Copy,
     Loss,
     Places,
@@ -17,8 +18,7 @@ from replicated_exchange.exchange.backups.lost_copies import (
     merged,
     open_ends,
 )
-from replicated_exchange.exchange.backups.lost_effects import Item, items_in
-from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.lost_events.effects import Item, items_in
 from replicated_exchange.exchange.output import counted, first_lines, joined, time_text
 from replicated_exchange.oms.price import format_exactly
 

@@ -37,6 +37,7 @@ from replicated_exchange.oms.operators.lost_payments import (
 from replicated_exchange.oms.operators.table import command_text
 from replicated_exchange.oms.state.kyc import FINAL_STATES
 from replicated_exchange.oms.trading.competition import START_NOTE
+from replicated_exchange.oms.trading.payments import reference_in
 
 KINDS: Final = frozenset(
     int(EventKind[name])
@@ -170,7 +171,7 @@ class _Payments:
                 if not is_lost:
                     self.items = {n: self._unless_converted(one) for n, one in self.items.items()}
             case EventKind.OPERATOR_ACTED if event.command[0] == CommandKind.TRANSFER_ASSETS:
-                note, reference, *_ = *event.command[6:], ""
+                note, reference = event.command[6], reference_in(event.command)
                 words = transfer_note(f"to {event.command[2]}", reference, note)
                 self._transfers[words] = reference, note
             case EventKind.ORDER_ROUTED if is_lost:
