@@ -199,6 +199,12 @@ ALERTS: Final = (
         "max by (exchange) (exchange_node_quarantined_commands) > 0",
     ),
     Alert(
+        "ExchangeLossUnconfirmed", PAGE, "5m", "restore-a-backup",
+        "no operator has confirmed a restore, a rescue or a promotion with a loss",
+        "Payouts, settlement and liquidations wait for `exchange recovery confirm-restore`.",
+        "max by (exchange) (exchange_node_unconfirmed_losses) > 0",
+    ),
+    Alert(
         "ExchangeSnapshotDoesNotLoad", PAGE, "0s", "a-snapshot-does-not-load",
         "a snapshot of a node did not load, and the node has made no good one since",
         "A snapshot of {{ $labels.process }} does not load, so its journal grows.",

@@ -216,7 +216,9 @@ class ExchangeService(Service):
         of_members = *call_metrics(state), *routing.routing_metrics(state), *signup_metrics(state)
         about = "Groups of commands that are rejected, because they have stopped all nodes"
         quarantined = "quarantined_commands", about, "gauge", len(state.quarantine.groups)
-        return [*of_members, *partition_metrics(state), quarantined]
+        about = "Losses of history for whose confirmation payouts and settlement wait"
+        losses = "unconfirmed_losses", about, "gauge", len(state.lost_history.gaps)
+        return [*of_members, *partition_metrics(state), quarantined, losses]
 
     def status(self) -> Mapping[str, Any]:
         """The zone is "" on an exchange that has none yet, and None before the first entry."""

@@ -14,6 +14,7 @@ from replicated_exchange.cluster.gaps import ORIGIN_NS, SHARD_NUMBERS, Gap, Gaps
 from replicated_exchange.cluster.interface import AppliedBatch
 from replicated_exchange.cluster.new_history import (
     SECOND,
+    renumbering,
     term_after_rescue,
     term_after_restore,
     term_of_restored_entry,
@@ -26,6 +27,7 @@ from replicated_exchange.cluster.storage.journal import Journal
 from replicated_exchange.exchange.service.replicated import ExchangeService
 from replicated_exchange.marketdata.feed import ItchFeed
 from replicated_exchange.marketdata.message_store import MessageStore, scan
+from replicated_exchange.oms.commands import CommandKind
 from replicated_exchange.oms.events import EventKind
 from replicated_exchange.oms.events.table import decode
 
@@ -193,3 +195,22 @@ def test_the_feed_jumps_with_the_events_and_its_store_ends_a_read_at_the_gap(tmp
     store.close()
     assert [number for number, _ in scan(tmp_path, gaps.append)] == [1, 2, gap.resumed]
     assert gaps == [gap]
+
+
+def recorded(life, command):
+    return life._apply(ClientFrame("", 0, 0, pack_commands([command])))
+
+
+@pytest.mark.parametrize("holds", [False, True])
+def test_the_entry_of_a_release_starts_no_wait(holds):
+    life = Life().trade(1)
+    recorded(life, renumbering(Loss.RESTORE) if holds else (RENUMBER, 1))
+    assert life.replica.service.state.lost_history.waits == holds
+
+
+def test_home_keeps_to_its_own_numbers_with_a_clock_that_is_decades_ahead():
+    life = Life().trade(1)
+    recorded(life, (int(CommandKind.SET_PARTITIONS), 0, 2, False))
+    life.now_ns += 40 * 365 * 86_400 * S_NS
+    assert 10**14 < recorded(life, renumbering(Loss.RESTORE)).first_event_seq < SHARD_NUMBERS
+    assert life.replica.service.state.match_numbers.last < SHARD_NUMBERS

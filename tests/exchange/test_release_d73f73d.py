@@ -9,6 +9,7 @@ A correction that changes a value must be listed in `read_folder`, with its reas
 
 from __future__ import annotations
 
+import asyncio
 import json
 import shutil
 import subprocess
@@ -420,7 +421,18 @@ async def test_the_backup_is_restored_whole(tmp_path: Path) -> None:
     for words in (["verify", backup], ["restore", backup, "--yes", "--config", config.source]):
         assert (done := verb(*words)).returncode == 0, done
     exchange = ExchangeAtDate(config, expected["killed_at_ns"] + SAME_DAY_NS)
-    await while_running(exchange, expected, members_continue)
+
+    async def reopens(opened: Opened) -> None:
+        market = await exchange.verb("market", "status")
+        assert "trading" not in {each["trading_state"] for each in market["instruments"]}
+        market = expected["verbs"].pop("market status")
+        await opened.check_verbs()  # the confirmation extends the audit trail
+        expected["verbs"] = {"market status": market}
+        await exchange.verb("recovery", "confirm-restore", "--yes")
+        await asyncio.sleep(62)  # the call
+        await members_continue(opened)
+
+    await while_running(exchange, expected, reopens)
 
 
 @pytest.mark.long

@@ -18,6 +18,7 @@ from replicated_exchange.cluster.gaps import Gaps
 from replicated_exchange.cluster.identity import listed
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.membership import Promotion
+from replicated_exchange.cluster.new_history import is_restored
 from replicated_exchange.cluster.settings import Address, WaitForDisk
 from replicated_exchange.cluster.sites import promotion
 from replicated_exchange.cluster.sites.fence import WITNESS, Fence, write_fence
@@ -194,6 +195,8 @@ def promote(
         market = f"An auction reopens the market in {request.call_s} s"
         if halt:
             market = "The market is halted: `exchange market auction` and `market resume` reopen it"
+        if result.promotion and is_restored(result.promotion.kept_term):
+            market = "The market is halted until the confirmation, as after every restore"
         report(
             facts,
             f"site {site} takes orders {leads} ({seconds:.1f} s)",

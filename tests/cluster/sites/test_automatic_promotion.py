@@ -95,6 +95,9 @@ async def test_a_site_waits_while_the_other_lives_and_after_the_waiting_has_ende
         await west.until_it_says("the waiting is suspended")
         assert not await west.takes_orders()
         assert "LOST" in await west.run("site", "promote", "--yes")
+        assert "confirm-restore" in await west.run("accounts", "withdraw", "ACC1", 1, code=1)
+        await west.run("recovery", "confirm-restore", "--yes")
+        await west.run("accounts", "withdraw", "ACC1", 1)
 
 
 async def test_a_site_that_is_cut_off_cannot_end_the_waiting_by_force_alone(tmp_path):
@@ -102,6 +105,7 @@ async def test_a_site_that_is_cut_off_cannot_end_the_waiting_by_force_alone(tmp_
         await west.until_it_says(READY)
         net.cut(*ISOLATED)
         await west.until_it_takes_orders()
+        await west.run("accounts", "withdraw", "ACC1", 1)  # nothing is lost, so nothing waits
         said = await east.run(*END_THE_WAITING, "--no-witness", "--force", code=1)
         assert "site west may have promoted itself" in said
         assert not await east.takes_orders()
