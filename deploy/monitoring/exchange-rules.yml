@@ -169,6 +169,14 @@ groups:
     annotations:
       summary: '{{ with $labels.partition }}Partition {{ . }}: {{ end }}Commands are quarantined. `exchange status` names them.'
       runbook_url: docs/operate/runbooks.md#a-command-stops-all-nodes
+  - alert: ExchangeLossUnconfirmed
+    expr: max by (exchange, partition) (exchange_node_unconfirmed_losses) > 0
+    for: 5m
+    labels:
+      severity: page
+    annotations:
+      summary: '{{ with $labels.partition }}Partition {{ . }}: {{ end }}Payouts, settlement and liquidations wait for `exchange recovery confirm-restore`.'
+      runbook_url: docs/operate/runbooks.md#confirm-the-loss
   - alert: ExchangeSnapshotDoesNotLoad
     expr: exchange_node_snapshot_unloadable == 1
     for: 0s

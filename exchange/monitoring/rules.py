@@ -199,7 +199,7 @@ ALERTS: Final = (
         "max by (exchange) (exchange_node_quarantined_commands) > 0",
     ),
     Alert(
-        "ExchangeLossUnconfirmed", PAGE, "5m", "restore-a-backup",
+        "ExchangeLossUnconfirmed", PAGE, "5m", "confirm-the-loss",
         "no operator has confirmed a restore, a rescue or a promotion with a loss",
         "Payouts, settlement and liquidations wait for `exchange recovery confirm-restore`.",
         "max by (exchange) (exchange_node_unconfirmed_losses) > 0",

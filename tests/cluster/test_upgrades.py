@@ -15,7 +15,9 @@ from replicated_exchange.cluster.codec import (
 )
 from replicated_exchange.cluster.identity import PeerMismatch, read_introduction
 from replicated_exchange.cluster.membership import Member, Membership
+from replicated_exchange.cluster.new_history import loss_in
 from replicated_exchange.cluster.replica import Replica
+from replicated_exchange.cluster.service import Loss
 from replicated_exchange.cluster.settings import Address
 from replicated_exchange.cluster.snapshots import store
 from replicated_exchange.cluster.storage import day_files, segment
@@ -151,3 +153,13 @@ def test_the_deeper_levels_of_a_venue_stay_out_of_a_log_of_rules_5():
     commands = pack_commands([(*best, (("AAPL", (), ((200, 1),)),))])
     upgrades = Upgrades(replica, program(5, RULES_VERSION), lambda: MEMBERS)
     assert unpack_commands(upgrades.admitted(commands, 1)) == (best,)
+
+
+@pytest.mark.parametrize(("newest", "holds"), [(6, False), (RULES_VERSION, True)])
+def test_a_loss_is_recorded_in_a_form_that_all_nodes_can_apply(newest, holds):
+    replica, introductions = Replica(ExchangeService()), program(5, RULES_VERSION)
+    introductions.check(2, program(5, newest).introduction(1))
+    apply(replica, 6)
+    command = Upgrades(replica, introductions, lambda: MEMBERS).recording(Loss.RESCUE)
+    assert loss_in(command) == (Loss.RESCUE, holds)
+    assert holds or command == (codec.RENUMBER, 2)

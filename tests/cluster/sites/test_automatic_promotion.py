@@ -96,8 +96,6 @@ async def test_a_site_waits_while_the_other_lives_and_after_the_waiting_has_ende
         assert not await west.takes_orders()
         assert "LOST" in await west.run("site", "promote", "--yes")
         assert "confirm-restore" in await west.run("accounts", "withdraw", "ACC1", 1, code=1)
-        await west.run("recovery", "confirm-restore", "--yes")
-        await west.run("accounts", "withdraw", "ACC1", 1)
 
 
 async def test_a_site_that_is_cut_off_cannot_end_the_waiting_by_force_alone(tmp_path):

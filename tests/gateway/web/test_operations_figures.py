@@ -191,6 +191,7 @@ def stop(scope: str, symbol: str = "") -> dict:
         ({("nodes", 1): GONE, ("nodes", 2): GONE}, "unknown", "The leader may have no majority"),
         ({("nodes", 2): GONE}, "degraded", "Node 3 does not answer"),
         ({("nodes", 1): {"warnings": ["clock"]}}, "degraded", "Node 2 has a warning"),
+        ({("nodes", 0): {"lostHistory": "payouts wait"}}, "degraded", "History was lost"),
         ({("nodes", 1): {"isShortOfDisk": True}}, "down", "The disk of node 2 is nearly full"),
         ({"stopped": [stop("everybody")]}, "down", "The kill switch is on for everybody"),
         ({"stopped": [stop("firm")]}, "degraded", "Members are stopped"),
