@@ -112,7 +112,7 @@ def _check_new(state: ExchangeState, command: Command) -> None:
 
 def date_to_settle(state: ExchangeState, command: Command) -> int:
     ledger_of(state)
-    if state.operator or not state.partitions.number:  # a run of home is decided already
+    if state.operator or state.partitions.is_home:  # a run that home has made is postponed
         refuse_if(state.lost_history.refusal())
     date: int = command[1] or next_run_date(state)
     refuse_if(refusal_of_run(state, date))
@@ -124,7 +124,7 @@ def date_to_settle(state: ExchangeState, command: Command) -> int:
 def settle(state: ExchangeState, command: Command) -> list[Event]:
     date = date_to_settle(state, command)
     partitions = state.partitions
-    if wait_of_runs(state):
+    if state.lost_history.waits or wait_of_runs(state):
         partitions.postponed = {max((date, *partitions.postponed)): None}
         return []
     partitions.postponed = {each: None for each in partitions.postponed if each > date}

@@ -280,6 +280,20 @@ def test_settlement_waits_and_then_catches_up(count):
     assert all("SettlementOrdered" in names(log) for log in exchange.logs)
 
 
+def test_a_run_that_home_has_made_waits_in_the_restored_partition():
+    exchange = Partitioned(FUNDED)
+    exchange.trade("ANN", "NVDA", BUY, 10, 100)
+    assert exchange.operate(0, Kind.END_DAY) == ""
+    backup = exchange.backup(1)
+    assert exchange.operate(0, Kind.SETTLE, 20270302) == ""
+    lose(exchange, 1, backup=backup)
+    exchange.advance(1)
+    assert "SettlementOrdered" not in names(exchange.logs[1])
+    exchange.confirm(1)
+    exchange.advance(1)
+    assert "SettlementOrdered" in names(exchange.logs[1])
+
+
 # --- partitions release ---
 
 

@@ -83,6 +83,7 @@ async def restore_in_place(lab, backup):
     await lab.verb("reset", "--for-restore", "--yes")
     await lab.verb("restore", backup, "--yes")
     await lab.start()
+    await resumed(lab)
 
 
 async def assert_all_follow(lab):
@@ -268,7 +269,6 @@ async def test_a_recovery_names_a_restore_that_nobody_has_confirmed(tmp_path):
         await lab.flush()
         kept = (await lab.verb("backup", tmp_path / "backup"))["event_seq"]
         await restore_in_place(lab, tmp_path / "backup")
-        await resumed(lab)
         await lab.trade(3)
         await lab.flush()
         await lab.stop()
@@ -299,6 +299,7 @@ async def test_a_rehearsal_does_not_fight_the_running_exchange(tmp_path, postgre
         copy.local.config = load(copy.config.source)
         await copy.verb("restore", backup, "--yes")
         await copy.start()
+        await resumed(copy)
         await waiting(copy, parts)
         await real.trade(3)
         await asyncio.sleep(7)
@@ -458,6 +459,7 @@ async def test_after_a_rescue_only_an_operator_confirms(tmp_path):
         assert "does not answer" in (await lab.attempt("confirm-restore", "--yes"))[1]
         await lab.start("posttrade")
         assert (await lab.verb("confirm-restore", "--yes"))["confirmed"] == [list(gap)]
+        await lab.verb("market", "open")
         await assert_all_follow(lab)
 
 
@@ -488,7 +490,7 @@ async def test_an_event_that_a_second_restore_has_brought_back_is_not_lost(tmp_p
         prove = "audit", "prove", "--trade", 1, "--side", "buy", "--archive", folder
         for name, is_lost in (("A", True), ("B", False)):
             await restore_in_place(lab, tmp_path / name)
-            await lab.verb("confirm-restore", "--yes", "--reason", name)
+            await lab.verb("confirm-restore", "--yes", "--leave-out", "all", "--reason", name)
             await lab.flush()
             assert invoke(*prove)[1]["is_lost"] == is_lost
         gone = next(

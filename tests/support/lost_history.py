@@ -1,19 +1,10 @@
-"""Ends the wait after a restore, for tests of other subjects."""
-
-REOPENING = ("recovery", "confirm-restore", "--yes"), ("market", "open")
-"""The first command starts the auction call, and the second one ends it."""
-
-
-def reopen(run):
-    """`run` takes the words of a command."""
-    for words in REOPENING:
-        run(*words)
+"""Ends the wait after a restore, for tests of other subjects. `exchange` has a coroutine `verb`."""
 
 
 async def reopened(exchange):
-    """The same for an exchange with the coroutine `verb`."""
-    for words in REOPENING:
-        await exchange.verb(*words)
+    """Confirm the loss, and end the auction call."""
+    await exchange.verb("recovery", "confirm-restore", "--yes")
+    await exchange.verb("market", "open")
 
 
 async def resumed(exchange):
