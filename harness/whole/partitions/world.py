@@ -28,6 +28,7 @@ from replicated_exchange.harness.whole.world import (
     WholeExchange,
     World,
 )
+from replicated_exchange.oms.accounts.figures import Figures, whole
 from replicated_exchange.oms.commands import Command
 from replicated_exchange.protocols.event_positions import partition_of
 
@@ -181,8 +182,9 @@ class Partitioned(World):
         answers = [await each.ask_nodes(*question) for each in self.parts]
         match question[0]:
             case "account":
-                sums = ("cash", "equity", "withdrawable")
-                return {key: sum(each[key] - each["moved"] for each in answers) for key in sums}
+                sums = {k: sum(x[k] - x["moved"] for x in answers) for k in ("cash", "equity")}
+                figures = whole(Figures.of_numbers(each["figures"]) for each in answers)
+                return sums | {"withdrawable": figures.withdrawable}
             case "market":
                 return {"is_over": all(each["is_over"] for each in answers)}
             case "positions" | "instruments" as name:
