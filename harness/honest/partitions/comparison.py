@@ -15,11 +15,13 @@ from replicated_exchange.clients.values import Portfolio, portfolio_of
 from replicated_exchange.embedded.exchange import CommandFailed, Exchange
 from replicated_exchange.harness.honest.partitions.exchanges import Ended, Seed
 
+_FIGURES: Final = (
+*("equity", "day_pnl", "settled_cash", "buying_power"), *("initial_margin", "maintenance_margin"))
 _SUMMED: Final = ("quantity", "amount", "fee", "unsettled_quantity")
 _INCIDENTAL: Final = ("time_ns", "reference", "note")
 
 
-_LATER_S: Final = 3
+LATER_S: Final = 3
 
 
 class Difference(StrEnum):
@@ -28,6 +30,7 @@ class Difference(StrEnum):
 
     LATER = "the time of a call"
     FAILS = "the fails of a defaulter"
+    DEBT = "the amount of a debt"
     HELD = "held gains"
 
 
@@ -126,12 +129,15 @@ class Comparison:
         ]
         if not self.same("cash and positions", account, held):
             raise Ended
-        calls = [
-            each["call"] and (each["call"]["reason"], each["call"]["amount"]) for each in found
-        ]
-        self.same("calls", account, calls)
-        for name in Portfolio._fields[2:-2]:
+        self.same("calls", account, [each["call"] and each["call"]["reason"] for each in found])
+        due = [Decimal(each["call"]["amount"] if each["call"] else 0) for each in found]
+        if found[0]["call"] and found[0]["call"]["reason"] == "DEBT":
+            lacking = -(views[0].settled_cash or Decimal())
+            self._allow(Difference.DEBT, due, lambda n: due[0] < due[n] <= lacking)
+        self.same("amounts of calls", account, due)
+        for name in _FIGURES:
             self.same(name, account, [getattr(each, name) for each in views])
+        self.same("withdrawable", account, [(e["withdrawable"], [(x["reason"], x["amount"]) for x in e["withheld"]]) for e in found])
         return views[0]
 
     def compare_time_of_call(self, account: str) -> None:
@@ -140,7 +146,7 @@ class Comparison:
         if all(calls):
             pairs = zip(calls, self._sent_at, strict=True)
             delays = [(datetime.fromisoformat(call["since"]) - at).seconds for call, at in pairs]
-            self._allow(Difference.LATER, delays, lambda n: 0 < delays[n] - delays[0] <= _LATER_S)
+            self._allow(Difference.LATER, delays, lambda n: 0 < delays[n] - delays[0] <= LATER_S)
             self.same("seconds until the call", account, delays)
 
     def compare_statements(self, account: str, month: str) -> None:

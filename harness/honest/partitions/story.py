@@ -9,7 +9,7 @@ from itertools import cycle
 from typing import Any, Final
 
 from replicated_exchange.clients.values import Portfolio
-from replicated_exchange.harness.honest.partitions.comparison import Comparison
+from replicated_exchange.harness.honest.partitions.comparison import LATER_S, Comparison
 from replicated_exchange.harness.honest.partitions.exchanges import (
     CALL_S,
     CENT,
@@ -40,8 +40,8 @@ POSITIONS: Final = {
     CASH: {"ACME": 50, "RARE": 200},
     HOUSE: {"BOLT": 100, "SLOW": 40},
 }
-_NOTICED_S: Final = 10
-"""Two revaluations confirm a call, and the next round liquidates."""
+_CONFIRMED_S: Final = 2
+"""Two revaluations confirm a call."""
 
 
 class Story:
@@ -122,7 +122,8 @@ class Story:
         self._cancel(DEALER, symbol)
         self._quote(symbol)
         self._trade(FUND, symbol, (int(1_000 / before) + 10) * (1 if factor > 1 else -1))
-        self._wait(_NOTICED_S)
+        self.all.everywhere(lambda each: each.advance(seconds=_CONFIRMED_S))
+        self._wait(LATER_S * len(PRICES))
         self._answer_calls()
 
     def _answer_calls(self) -> None:
