@@ -325,18 +325,21 @@ class Exchange:
         self.kill(name := self._leader_of(self._partition(partition)))
         return name
 
-    def restart(self, name: str) -> None:
+    def restart(self, name: str, *others: str) -> None:
         """Start a service again, and wait until it is ready. One that runs is stopped first. A
-        service that is ready only with a leader is not waited for while there can be none."""
+        service that is ready only with a leader is not waited for while there can be none. Name
+        several services if they wait for each other."""
 
         async def restart() -> None:
-            if name in self.running:
-                await self._services.terminate(name)
-            self._services.spawn(name)
-            if self._services.partition_with(name).has_majority:
-                await self._services.until_ready(name)
-                if self._config.partitions:  # one that was away reads the others first
-                    await self._services.caught_up_if_possible()
+            for each in (name, *others):
+                if each in self.running:
+                    await self._services.terminate(each)
+                self._services.spawn(each)
+            led = [e for e in (name, *others) if self._services.partition_with(e).has_majority]
+            for each in led:
+                await self._services.until_ready(each)
+            if led and self._config.partitions:  # one that was away reads the others first
+                await self._services.caught_up_if_possible()
 
         self._driver.run(restart())
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Sequence
 from datetime import datetime
-from enum import StrEnum
 from decimal import Decimal
+from enum import StrEnum
 from typing import Any, Final
 
 from replicated_exchange.clients.errors import Rejected
@@ -16,7 +16,9 @@ from replicated_exchange.embedded.exchange import CommandFailed, Exchange
 from replicated_exchange.harness.honest.partitions.exchanges import Ended, Seed
 
 _FIGURES: Final = (
-*("equity", "day_pnl", "settled_cash", "buying_power"), *("initial_margin", "maintenance_margin"))
+    *("equity", "day_pnl", "settled_cash", "buying_power"),
+    *("initial_margin", "maintenance_margin"),
+)
 _SUMMED: Final = ("quantity", "amount", "fee", "unsettled_quantity")
 _INCIDENTAL: Final = ("time_ns", "reference", "note")
 
@@ -55,7 +57,9 @@ class Comparison:
                 return False
         return True
 
-    def _allow(self, difference: Difference, values: list[Any], fits: Callable[[int], bool]) -> None:
+    def _allow(
+        self, difference: Difference, values: list[Any], fits: Callable[[int], bool]
+    ) -> None:
         """Count each value whose place `fits` a difference, and replace it by that of the oracle."""
         for place, value in enumerate(values):
             if value != values[0] and fits(place):
@@ -137,7 +141,14 @@ class Comparison:
         self.same("amounts of calls", account, due)
         for name in _FIGURES:
             self.same(name, account, [getattr(each, name) for each in views])
-        self.same("withdrawable", account, [(e["withdrawable"], [(x["reason"], x["amount"]) for x in e["withheld"]]) for e in found])
+        self.same(
+            "withdrawable",
+            account,
+            [
+                (e["withdrawable"], [(x["reason"], x["amount"]) for x in e["withheld"]])
+                for e in found
+            ],
+        )
         return views[0]
 
     def compare_time_of_call(self, account: str) -> None:

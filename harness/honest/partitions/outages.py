@@ -93,8 +93,7 @@ class Outages:
 
     def _start(self, names: Sequence[str]) -> None:
         self.seed.note("starts", ", ".join(names))
-        for name in names:
-            self.exchange.restart(name)
+        self.exchange.restart(*names)
 
     # --- the days ---
 
@@ -210,7 +209,8 @@ class Outages:
         names = [name for each in lost for name in self._kill(each)]
         self.exchange.run(f"restore --replace --yes {scope}", backup)
         bank.undo(kept, self._symbols(lost))
-        self._start(sorted(names, key=lambda name: ("node" not in name, "relay" not in name)))
+        self._start([name for name in names if "node" in name])
+        self._start([name for name in names if "node" not in name])
         self.exchange.advance(seconds=2)
         members.sell_to_stopped_bids(symbol, "after the restore")
         members.ask_for_too_much(SAVER)

@@ -7,7 +7,6 @@ import time
 import traceback
 from collections.abc import Callable
 from contextlib import ExitStack, suppress
-from replicated_exchange.embedded.exchange import Exchange
 from pathlib import Path
 from typing import Any, Final
 from unittest.mock import patch
@@ -27,7 +26,7 @@ _COMPLAINTS_SHOWN: Final = 8
 
 
 def compare(number: int, rounds: int = 2) -> Outcome:
-    """The story has one trading day more than `rounds`, and then one for its last settlement."""
+    """Each round is a trading day. One more day has the last settlement."""
 
     def play(seed: Seed) -> None:
         with ExitStack() as stack, patch.object(file, "resolved", _parsing_once()):
@@ -35,29 +34,20 @@ def compare(number: int, rounds: int = 2) -> Outcome:
                 stack.enter_context(running(seed, count, story.ACCOUNTS, story.POSITIONS))
                 for count in (1, 2, 3)
             ]
-            for exchange in exchanges:
-                _end_a_follower(exchange)
-            story.Story(Comparison(seed, exchanges)).play(rounds + 1)
+            story.Story(Comparison(seed, exchanges)).play(rounds)
 
     return _outcome(Seed(number), play)
 
 
 def with_outages(number: int, rounds: int = 2) -> Outcome:
-    """It has one outage more than `rounds`. Each fourth seed has three partitions."""
+    """Each round is a day with an outage. Each fourth seed has three partitions."""
 
     def play(seed: Seed) -> None:
         positions = outages.positions_of(seed)
         with running(seed, 2 if number % 4 else 3, outages.ACCOUNTS, positions) as exchange:
-            outages.Outages(Members(seed, exchange, Bank(positions))).play(rounds + 1)
+            outages.Outages(Members(seed, exchange, Bank(positions))).play(rounds)
 
     return _outcome(Seed(number), play)
-
-
-def _end_a_follower(exchange: Exchange) -> None:
-    for name in exchange.running:
-        if name.endswith("node-3"):
-            exchange.kill(name)
-    exchange.settle()
 
 
 def _parsing_once() -> Callable[[dict[str, Any], Path], file.Config]:

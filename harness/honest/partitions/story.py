@@ -1,4 +1,4 @@
-"""A dense week of an honest market. Its members decide by what one partition shows them."""
+"""Dense days of an honest market. Its members decide by what one partition shows them."""
 
 from __future__ import annotations
 
@@ -18,7 +18,14 @@ from replicated_exchange.harness.honest.partitions.exchanges import (
     SPREAD,
     next_weekday,
 )
-from replicated_exchange.harness.honest.world import DEALER, FUND, PRICES, STRANGER, cents, has_schedule
+from replicated_exchange.harness.honest.world import (
+    DEALER,
+    FUND,
+    PRICES,
+    STRANGER,
+    cents,
+    has_schedule,
+)
 
 MARGIN: Final = "MARGIN"
 CASH: Final = "CASH"
@@ -75,6 +82,8 @@ class Story:
             if chance.random() < 0.4:
                 self._last_second()
             self._night()
+        next(stranger)
+        self._withdraw(self.all.portfolio(chance.choice(CUSTOMERS)))
         self._night()
         for month in sorted(self._months):
             for name in (*CUSTOMERS, STRANGER):
@@ -221,7 +230,7 @@ class Story:
             self._trade(STRANGER, symbol, sign * self._shares(symbol, means + 8_000))
             if self.chance.random() < 0.5:
                 self._trade(STRANGER, other := self._apart_from(symbol), self._shares(other, means))
-            yield from [None] * self.chance.choice((2, 3))
+            yield from [None] * self.chance.choice((2, 3, 3))
             if sign < 0:
                 self._close_all(STRANGER)
             if (cash := self.all.portfolio(STRANGER).cash) < 0:
