@@ -27,6 +27,7 @@ Action: TypeAlias = Callable[[Partitioned, Random], Awaitable[None]]
 
 _CENT: Final = UNIT // 100
 _MOVE_S: Final = 0.1
+_CALL_S: Final = 3.0
 
 
 def _reference(world: Partitioned) -> str:
@@ -141,16 +142,21 @@ async def change_common_data(world: Partitioned, chance: Random) -> None:
 
 
 async def cause_margin_calls(world: Partitioned, chance: Random) -> None:
-    """The largest position of a margin account loses 60 % until the next trades."""
-    account = chance.choice(("ACC1", "ACC5"))
-    positions = (await world.ask_nodes("positions", account, 0))["positions"]
-    if (worst := max(positions, key=lambda each: abs(each["value"]), default=None)) is None:
+    """One mark moves until a margin account has hardly any equity. Of all positions that can lose
+    so much, it is the one that needs the smallest move."""
+    moves = []
+    for account in ("ACC1", "ACC5"):
+        loss = (await world.ask_nodes("account", account))["equity"] * 98 // 100
+        for each in (await world.ask_nodes("positions", account, 0))["positions"]:
+            if each["quantity"] and (move := loss // each["quantity"]) < each["mark"] - UNIT:
+                moves.append((abs(move), each["symbol"], each["mark"] - move, each["mark"]))
+    if not moves:
         return
-    symbol, mark = worst["symbol"], worst["mark"] // UNIT
+    _, symbol, *prices = min(moves)
     await world.operate(f"market halt {symbol}")
-    for price in (mark * (4 if worst["quantity"] > 0 else 16) // 10, mark):
-        await world.operate(f"risk set-mark {symbol} {price} --force")
-        await asyncio.sleep(4 * BETWEEN_S)
+    for price in prices:
+        await world.operate(f"risk set-mark {symbol} {price // UNIT} --force")
+        await asyncio.sleep(_CALL_S)
     await world.operate(f"market resume {symbol}")
 
 
