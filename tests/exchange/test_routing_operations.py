@@ -90,7 +90,7 @@ async def test_routing_and_an_index_outlast_a_restore(tmp_path):
         async with web_lab(tmp_path / "A", changes, more=venues) as home:
             await restore_and_go_on(home, tmp_path / "backup")
         fills = (await venue.ask(router, "GET", "/v2/account/activities/FILL")).body
-        assert sorted(int(each["qty"]) for each in fills) == [10, 10, 14]
+        assert sorted(int(each["qty"]) for each in fills) == [10, 10, 24]
 
 
 async def restore_and_go_on(home, backup) -> None:
@@ -148,6 +148,6 @@ async def restore_and_go_on(home, backup) -> None:
     router = home.exchange.running["gateway-router"].service
     assert not router.connections
     assert "The router logs on only then" in await home.exchange.output("status")
-    await reopened(home)
-    assert await trade_at_the_venue(home, ann, "DELETE", "/v2/positions") == -14
+    await reopened(home)  # which books the lost fill of 10 again
+    assert await trade_at_the_venue(home, ann, "DELETE", "/v2/positions") == -24
     await move_index("104.00", "1020.00")

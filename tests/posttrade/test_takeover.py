@@ -507,5 +507,5 @@ async def test_an_event_that_a_second_restore_has_brought_back_is_not_lost(tmp_p
     assert actions == of_nodes
     notes = [(one["reason"], bool(one["notes"])) for one in actions if one["reason"]]
     assert notes == [("back", False), ("gone", True), ("A", True), ("B", False)]
-    since = invoke("audit", "list", "--from", actions[-2]["time"], "--archive", folder)[1]
-    assert since == actions[-2:]
+    since = invoke("audit", "list", "--from", actions[-3]["time"], "--archive", folder)[1]
+    assert since == actions[-3:]
