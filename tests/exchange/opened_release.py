@@ -239,7 +239,7 @@ async def confirms_the_restore(exchange: ExchangeAtDate) -> None:
         for each in parts:
             exchange.spawn(each.full_name("posttrade"))
         await asyncio.sleep(2)
-        await exchange.verb("confirm-restore", "--yes")
+        await exchange.verb("confirm-restore", "--yes", "--leave-out", "all")
 
 
 def check_replay(node: Path, expected: list[Any]) -> list[str]:
