@@ -139,8 +139,11 @@ class EmbeddedLoop(asyncio.SelectorEventLoop):
         return bool(self._outside_count or self._children)
 
     def descriptors(self) -> set[int]:
-        """The sockets of all hosts."""
-        return {key.fd for key in self.poller.get_map().values()} | {*self._inner._transports}
+        """The sockets of all hosts. The number of a closed one may belong to another file by now."""
+        still_open = {
+            fd for fd, each in self._inner._transports.items() if getattr(each, "_sock", None)
+        }
+        return {key.fd for key in self.poller.get_map().values()} | still_open
 
     # --- faults ---
 

@@ -64,3 +64,15 @@ async def test_a_refusal_takes_no_time_although_the_same_ports_were_connected_be
         with pytest.raises(ConnectionRefusedError):
             await asyncio.get_running_loop().sock_connect(later, address)
     assert system.monotonic() - begun_s < 0.0002
+
+
+async def test_a_closed_socket_is_not_among_the_descriptors_that_a_child_gives_up():
+    """A pipe to the child may have its number by now."""
+    loop, (near, far) = asyncio.get_running_loop(), socket.socketpair()
+    with far:
+        number, (_, writer) = near.fileno(), await asyncio.open_connection(sock=near)
+        writer.transport.pause_reading()
+        assert number in loop.descriptors()
+        writer.close()
+        await writer.wait_closed()
+        assert number not in loop.descriptors()

@@ -60,7 +60,7 @@ class Comparison:
     def _allow(
         self, difference: Difference, values: list[Any], fits: Callable[[int], bool]
     ) -> None:
-        """Count each value whose place `fits` a difference, and replace it by that of the oracle."""
+        """Count each value whose place `fits` a difference, and replace it by the oracle's."""
         for place, value in enumerate(values):
             if value != values[0] and fits(place):
                 self.seed.note(f"allowed differences ({difference})", f"{value}, not {values[0]}")
