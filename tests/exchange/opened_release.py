@@ -237,7 +237,9 @@ async def confirms_the_restore(exchange: ExchangeAtDate) -> None:
     nodes = [each.full_name(f"node-{node}") for each in parts for node in (1, 2, 3)]
     async with started(exchange, *nodes):
         for each in parts:
-            exchange.spawn(each.full_name("posttrade"))
+            for process in each.processes():
+                if process.name.startswith("posttrade"):  # it waits for its spare
+                    exchange.spawn(each.full_name(process.name))
         await asyncio.sleep(2)
         await exchange.verb("confirm-restore", "--yes", "--leave-out", "all")
 
