@@ -14,7 +14,7 @@ from replicated_exchange.exchange.lost_events import copies
 from replicated_exchange.harness.simulation.mutations import Mutation, always, edited
 from replicated_exchange.harness.whole.mutations import search
 from replicated_exchange.harness.whole.slips.run import run_seed
-from replicated_exchange.oms.state.lost_history import LostHistory
+from replicated_exchange.oms.trading import payouts
 from replicated_exchange.posttrade.restore_confirmation import Takeover
 
 MISTAKES: Final = (
@@ -85,8 +85,8 @@ MISTAKES: Final = (
     Mutation(
         "payouts wait for the confirmation",
         "the back office repeats a withdrawal before an operator has seen the list",
-        LostHistory,
-        "refusal",
+        payouts,
+        "refusal_by_block",
         always(""),
         noticed_by="the bank pays twice",
     ),
