@@ -256,6 +256,11 @@ class Trading:
         """The frequent case: this request has entered an order, and no other had its name."""
         if request is None or len(request.events) != len(request.changes):
             return None
+        if not request.changes:  # a partition learns of a new session from its relay
+            raise NotKnown(
+                f"the web session of {account} has not arrived here yet: send the request again "
+                "with the same client order ID"
+            )
         first = request.changes[0]
         order = self._orders.recent(account, first.order.key)
         is_accepted = first.event[0] == ACCEPTED
