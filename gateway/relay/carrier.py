@@ -107,7 +107,10 @@ class Carrier:
                 position = position or await self._ask(
                     self._own, catalog.MESSAGES_READ, self.source
                 )
-                page = await self._ask(client, catalog.MESSAGES, self._target, *position)
+                since_ns, taken, *returned = position
+                page = await self._ask(
+                    client, catalog.MESSAGES, self._target, since_ns, taken, *returned
+                )
                 if page[-1] or page != submitted:
                     before, position, self.is_level = position, None, False
                     await self._deliver(page)

@@ -60,6 +60,7 @@ def _keep_cash(state: ExchangeState, command: Command) -> list[Event]:
 
 
 def _catch_up(state: ExchangeState, command: Command) -> list[Event]:
+    _check_partitioned(state)
     partitions = state.partitions
     partitions.returned_ns, partitions.unread = state.last_time_ns, dict.fromkeys(partitions.peers)
     partitions.queues_until_ns = state.last_time_ns + RETURN_WAIT_NS

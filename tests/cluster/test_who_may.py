@@ -499,6 +499,7 @@ def test_a_web_gateway_submits_for_web_sessions_only() -> None:
 def test_the_page_submits_its_actions_and_no_other() -> None:
     given = {kind for kind in MAY_SUBMIT if submits("page", [(OPERATE, "olga", "", command(kind))])}
     assert given == {
+        CommandKind.CATCH_UP,  # after a close that no relay delivers
         *(CommandKind.SET_TRADING_STATE, CommandKind.RESUME_TRADING, CommandKind.SET_STATUS),
         *(CommandKind.APPROVE_CHANGE, CommandKind.ADJUST_CASH, CommandKind.SET_LIMITS),
         CommandKind.RESET_FACTOR,
