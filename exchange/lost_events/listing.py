@@ -49,6 +49,11 @@ class Undone(NamedTuple):
                 "or give `exchange recovery confirm-restore` a copy with --from."
             )
 
+    def unread_logs(self) -> list[str]:
+        """The folders of nodes that cannot be read, if they may have what all other copies lack."""
+        unread = [each.place for each in self.copies if each.problem and each.beside]
+        return unread if self._open_ends() else []
+
     def _open_ends(self) -> list[Span]:
 
         _, known_ns = self.loss.known

@@ -134,6 +134,18 @@ async def test_a_wrong_payment_is_left_out_and_those_of_before_a_reset_are_not_l
             assert (standings(facts), gained(exchange)) == (["left out", "done"], -5_000)
 
 
+async def test_logs_that_cannot_be_read_hold_the_confirmation_unless_others_suffice(tmp_path):
+    async with embedded_exchange(tmp_path / "x") as exchange:
+        await run(exchange, f"backup {tmp_path}/b", WITHDRAWAL)
+        await restore(exchange, tmp_path / "b")
+        for nodes, answer in (("1", "Is this the real exchange"), ("[23]", "cannot be read")):
+            for path in exchange.config.data_dir.glob(f"aside/*/node-{nodes}/wal/*"):
+                path.write_bytes(b"damaged" * 1_000)
+            assert answer in (await exchange.command(*CONFIRM, stdin="n\n")).stderr
+        assert "--force" in await exchange.refusal(*CONFIRM, "--yes")
+        assert (await exchange.verb(*CONFIRM, "--yes", "--force"))["confirmed"]
+
+
 async def test_the_loss_is_confirmed_only_after_a_second_operator_has_approved(tmp_path):
     async with embedded_exchange(tmp_path / "x") as exchange:
         await run(exchange, f"backup {tmp_path}/b", WITHDRAWAL, "market halt MSFT")

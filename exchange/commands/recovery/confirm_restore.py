@@ -87,6 +87,9 @@ def _events_or_all(_: click.Context, __: click.Parameter, said: Sequence[str]) -
     callback=_events_or_all,
     help="Never repeat this event of the list, or `all` of them; repeatable.",
 )
+@click.option(
+    "--force", is_flag=True, help="Confirm even if the folder of an old node cannot be read."
+)
 @yes_option
 def confirm_restore(
     config: Config,
@@ -95,6 +98,7 @@ def confirm_restore(
     include: tuple[Path, ...],
     key: Path | None,
     leave_out: list[str],
+    force: bool,
     yes: bool,
 ) -> None:
     """Book again what a restore has undone, and confirm the loss.
@@ -117,6 +121,8 @@ def confirm_restore(
         for turn in turns:
             turn.look_at_destinations()
         due = [each for each in turns if each.gaps or each.has_work(left_out)]
+        if not force and _ALL not in leave_out:
+            _check_read(due)
         if due:
             _ask(due, left_out, yes=yes)
         waiting = [number for turn in due for number in turn.book_again(left_out)]
@@ -160,6 +166,16 @@ def _chosen(turns: Sequence[_Turn], words: Sequence[str]) -> set[int]:
             f"--leave-out: event {joined(unknown)} is not in the list, which --list shows"
         )
     return listed if _ALL in words else numbers
+
+
+def _check_read(turns: Sequence[_Turn]) -> None:
+    """A passing error must not let a script confirm a list that lacks payments."""
+    lists = (each.rebooking.undone for each in turns if each.gaps and each.rebooking)
+    if unread := [place for undone in lists for place in undone.unread_logs()]:
+        raise Failed(
+            f"nothing was confirmed: {joined(unread)} cannot be read, and may have further "
+            "payments. Remove the cause, or compare with the bank and repeat with --force"
+        )
 
 
 def _ask(turns: Sequence[_Turn], left_out: set[int], *, yes: bool) -> None:

@@ -137,12 +137,13 @@ class Room:
             return outcome.json()
         return None
 
-    async def insist(self, place: Place, line: str) -> None:
+    async def insist(self, place: Place, line: str) -> Any:
         """The same, but add --force if the command asks for it."""
         outcome = await self.type(place, line)
         if outcome.returncode:
             self.counts["forced commands"] += "--force" in outcome.stderr
-            await self.must(place, line + " --force" * ("--force" in outcome.stderr))
+            return await self.must(place, line + " --force" * ("--force" in outcome.stderr))
+        return outcome.json()
 
     async def back_up(self) -> Path:
         """Make a backup at the active site, and then a payment, which it lacks."""
@@ -180,7 +181,7 @@ class Room:
         unknown = self.bank.without_copy([*copies, *filter(None, [self.archive])])
         await self.repeat_payments(site)
         line = "confirm-restore --yes" + "".join(f" --include {each}" for each in folders)
-        facts = await self.must(site, line)
+        facts = await self.insist(site, line)
         self.counts["payments booked again"] += len(facts["repeated"])
         for reference in [each for each in self.bank.statement_for(facts) if each in unknown]:
             await self.must(site, _WITHDRAWAL + reference)
