@@ -75,6 +75,7 @@ class Purpose(IntEnum):
     PAYOUT = 5
     SETTLEMENT = 6  # no run starts before the answers
     LIQUIDATION = 7
+    RUN = 8  # after SETTLEMENT, for the cash that others need only on a later date
 
 
 WAIT_NS: Final[dict[int, int]] = {
@@ -84,6 +85,7 @@ WAIT_NS: Final[dict[int, int]] = {
     Purpose.CALL: 5 * _SECOND_NS,
     Purpose.PAYOUT: 2 * _SECOND_NS,
     Purpose.SETTLEMENT: 5 * _SECOND_NS,
+    Purpose.RUN: 5 * _SECOND_NS,
     Purpose.LIQUIDATION: 2 * _SECOND_NS,
 }
 DECISIONS: Final = Purpose.ORDER, Purpose.PAYOUT, Purpose.LIQUIDATION

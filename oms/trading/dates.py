@@ -110,7 +110,8 @@ def refusal_of_run(state: ExchangeState, date: int) -> str:
 def wait_of_runs(state: ExchangeState) -> str:
     """Why no run may start, or "". A purchase must not fail while its cash is in another
     partition."""
-    for name, want in state.partitions.wants[Purpose.SETTLEMENT].items():
+    wants = state.partitions.wants
+    for name, want in (wants[Purpose.SETTLEMENT] or wants[Purpose.RUN]).items():
         silent = " and ".join(map(str, want.silent))
         return f"the settlement waits for partition {silent}, which may have cash of {name}"
     return ""

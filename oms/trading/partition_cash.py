@@ -32,8 +32,10 @@ from replicated_exchange.oms.trading.margin_checks import credit_of
 from replicated_exchange.oms.trading.partition_cash_shortfall import (
     ask_for_lack,
     ask_for_margin,
+    ask_for_the_run,
     credit_of_limits,
     free_cash,
+    free_for_the_run,
 )
 from replicated_exchange.oms.trading.partition_reports import is_unsure
 from replicated_exchange.oms.trading.payouts import refusal_by_block
@@ -125,7 +127,7 @@ def give(
     spare, credit = _spare(state, account, asker, purpose), 0
     if state.is_divided and account.account_type == AccountType.HOUSE:
         credit = state.settlement_credit(account.name)
-    half = 0 if purpose == Purpose.PAYOUT else (spare - credit) // 2
+    half = 0 if purpose in (Purpose.PAYOUT, Purpose.RUN) else (spare - credit) // 2
     given = min(spare, max(amount, half))
     if state.is_divided and (own := state.partitions.wants[Purpose.ORDER].get(account.name)):
         own.amount = min(own.amount + given, HIGHEST_VALUE)
@@ -136,6 +138,8 @@ def _spare(state: ExchangeState, account: AccountState, asker: int, purpose: int
     partitions, name = state.partitions, account.name
     if is_unsure(state):
         return 0
+    if purpose == Purpose.RUN:
+        return max(free_for_the_run(state, account), 0)
     free = (
         free_cash(state, account)
         if state.is_divided
@@ -209,6 +213,8 @@ def end_request(state: ExchangeState, purpose: int, name: str) -> list[Event]:
         return start_job(state, JobKind.LIQUIDATE, name, (1,)) if is_answered else []
     elif purpose != Purpose.KEEP and state.is_divided and not is_answered:
         ask_for_lack(state, ledger.accounts[name], insists=True)
+    elif purpose == Purpose.SETTLEMENT:
+        ask_for_the_run(state, ledger.accounts[name])
     return []
 
 

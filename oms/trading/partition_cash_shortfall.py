@@ -18,6 +18,7 @@ from replicated_exchange.oms.trading.settlement_late_cash import (
     late_cash,
     late_for_purchase,
     means_of,
+    payable_later,
 )
 
 _VAIN_WAITS_PER_S: Final = 20
@@ -114,6 +115,13 @@ def free_cash(state: ExchangeState, account: AccountState) -> int:
     return means_of(state, account) - sum(max(x.quantity * x.mark - x.cost, 0) for x in short)
 
 
+def free_for_the_run(state: ExchangeState, account: AccountState) -> int:
+    """A house account may deposit tomorrow what is due tomorrow, so today's run comes first."""
+    if account.account_type != AccountType.HOUSE:
+        return 0
+    return free_cash(state, account) + payable_later(state, account)
+
+
 def relies_on_others(state: ExchangeState, account: AccountState) -> bool:
     """Whether its positions and orders pass their checks only with the other sub-accounts."""
     assert state.ledger is not None, "nobody counts"
@@ -141,6 +149,13 @@ def ask_for_lack(state: ExchangeState, account: AccountState, *, insists: bool =
     elif not (lack and any(each.free > 0 for each in partitions.reports(name))):
         return
     partitions.want_patiently(purpose, name, lack, state.last_time_ns)
+
+
+def ask_for_the_run(state: ExchangeState, account: AccountState) -> None:
+    """Call this when the other sub-accounts have given all their spare cash."""
+    if (free := free_for_the_run(state, account)) < 0:
+        state.partitions.wants[Purpose.RUN].pop(account.name, None)
+        state.partitions.want(Purpose.RUN, account.name, -free, state.last_time_ns)
 
 
 def restate(state: ExchangeState, account: AccountState) -> None:

@@ -100,6 +100,22 @@ def means_of(state: ExchangeState, account: AccountState) -> int:
     return means + state.settlement_credit(account.name)
 
 
+def payable_later(state: ExchangeState, account: AccountState) -> int:
+    """What the run of the last close does not take yet: the net price of trades with a later
+    settlement date, and the loss of such short sales. O(positions + obligations)."""
+    receivables, closed = state.receivables, state.clearing.progress.ended_date
+    amounts = open_amounts(receivables, account) if follows_ledger(state) else {}
+    proceeds = losses = 0
+    for (batch, symbol, asset), money in amounts.items():
+        if asset == CASH and receivables.date_of(batch, symbol) > closed:
+            position, sold = account.positions.get(symbol), -amounts.get((batch, symbol, symbol), 0)
+            if position and (short := min(sold, -position.quantity)) > 0:
+                losses += max(short * position.mark - money * short // sold, 0)
+            else:
+                proceeds += money
+    return losses + max(-proceeds, 0)
+
+
 def _without_a_trade(state: ExchangeState, account: AccountState) -> int:
     """The dividends and claims that an account has not received. The ledger states them in one sum
     with its collateral, which is there to pay for the shares that it has borrowed."""

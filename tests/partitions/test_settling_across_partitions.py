@@ -78,6 +78,19 @@ def test_a_funded_house_account_settles_on_its_day(has_relay):
         exchange.run("accounts withdraw BOB 1010000 --yes")
 
 
+@either_way
+def test_cash_pays_for_what_is_due_today_before_what_is_due_tomorrow(first, second):
+    with market("house", 10_000, same_day=[second]) as exchange:
+        trade(exchange, "ANN", "BOB", first)
+        exchange.advance(seconds=2)
+        trade(exchange, "ANN", "BOB", second)
+        exchange.jump_to("2027-03-02T10:00")
+        assert (arrears(exchange), exchange.trader("ANN").portfolio().call) == (([], []), None)
+        exchange.run("accounts deposit ANN 6000")
+        exchange.jump_to("2027-03-03T00:01")
+        assert arrears(exchange) == ([40], [4_000])
+
+
 def test_a_settlement_credit_counts_once_and_in_any_partition():
     with market("house") as exchange:
         exchange.run("clearing member ANN --credit 15000")
