@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from datetime import datetime
 from decimal import Decimal
 from enum import StrEnum
@@ -11,7 +11,7 @@ from typing import Any, Final
 
 from replicated_exchange.clients.errors import Rejected
 from replicated_exchange.clients.orders import Order
-from replicated_exchange.clients.values import Portfolio, portfolio_of
+from replicated_exchange.clients.values import Json, Portfolio, portfolio_of
 from replicated_exchange.embedded.exchange import CommandFailed, Exchange
 from replicated_exchange.harness.honest.partitions.exchanges import Ended, Seed
 
@@ -23,6 +23,9 @@ _SUMMED: Final = ("quantity", "amount", "fee", "unsettled_quantity")
 _INCIDENTAL: Final = ("time_ns", "reference", "note")
 
 
+_OF_SETTLEMENT: Final = ("settled_cash_changes", "unsettled", "fails", "penalties")
+_CONFIRMED_S: Final = range(2, 5)
+"""A call needs two revaluations. In a jump of time, each takes one tick or two."""
 LATER_S: Final = 3
 
 
@@ -41,6 +44,9 @@ class Comparison:
 
     def __init__(self, seed: Seed, exchanges: Sequence[Exchange]) -> None:
         self.seed, self.exchanges, self.oracle = seed, exchanges, exchanges[0]
+        self.least_withdrawable: dict[str, Decimal] = {}
+        """By account, at its last comparison."""
+        self._debtors: set[str] = set()
         self._open: list[tuple[str, list[Order]]] = []
         self._sent_at: list[datetime] = []
         """The second of the last order, by the clock of each exchange."""
@@ -126,30 +132,59 @@ class Comparison:
     def portfolio(self, account: str) -> Portfolio:
         """Compare it, and return that of the oracle."""
         found = [each.trader(account).get("/v1/portfolio") for each in self.exchanges]
-        views = [*map(portfolio_of, found)]
-        held = [
-            (each.cash, {s: (p.quantity, p.mark) for s, p in each.positions.items()})
-            for each in views
-        ]
-        if not self.same("cash and positions", account, held):
-            raise Ended
-        self.same("calls", account, [each["call"] and each["call"]["reason"] for each in found])
-        due = [Decimal(each["call"]["amount"] if each["call"] else 0) for each in found]
-        if found[0]["call"] and found[0]["call"]["reason"] == "DEBT":
+        views, calls = [*map(portfolio_of, found)], [each["call"] or {} for each in found]
+        self.same("calls", account, [each.get("reason") for each in calls])
+        due = [Decimal(each.get("amount", 0)) for each in calls]
+        if calls[0].get("reason") == "DEBT":
+            self._debtors.add(account)
+            if self._evens_out(account, views):
+                return self.portfolio(account)
             lacking = -(views[0].settled_cash or Decimal())
             self._allow(Difference.DEBT, due, lambda n: due[0] < due[n] <= lacking)
+        if not self.same("cash and positions", account, [(e.cash, _shares(e)) for e in views]):
+            raise Ended
         self.same("amounts of calls", account, due)
         for name in _FIGURES:
             self.same(name, account, [getattr(each, name) for each in views])
-        self.same(
-            "withdrawable",
-            account,
-            [
-                (e["withdrawable"], [(x["reason"], x["amount"]) for x in e["withheld"]])
-                for e in found
-            ],
-        )
+        self._compare_withdrawable(account, found)
         return views[0]
+
+    def _evens_out(self, debtor: str, views: Sequence[Portfolio]) -> bool:
+        """If other purchases have failed, a liquidation sells other shares for the same amount.
+        The debtor then sells the difference, so that the comparison can go on."""
+        held, line = [*map(_shares, views)], f"clearing fails --account {debtor}"
+        if all(each == held[0] for each in held):
+            return False
+        fails = [{row["symbol"] for row in each.run(line)["fails"]} for each in self.exchanges]
+        one_share = max(each.mark for view in views for each in view.positions.values())
+
+        def fits(n: int) -> bool:
+            return fails[n] != fails[0] and abs(views[n].cash - views[0].cash) < one_share
+
+        self._allow(Difference.FAILS, allowed := [*held], fits)
+        if any(each != held[0] for each in allowed):
+            return False
+        for exchange, own in zip(self.exchanges, held, strict=True):
+            for symbol, shares in own.items():
+                if more := shares - min(each.get(symbol, 0) for each in held):
+                    exchange.trader(debtor).sell(symbol, more, "market")
+        return True
+
+    def _compare_withdrawable(self, account: str, found: Sequence[Json]) -> None:
+        amounts = [Decimal(each["withdrawable"]) for each in found]
+        held = [
+            sum(
+                Decimal(row["amount"])
+                for row in each["withheld"]
+                if row["reason"] == "UNCOVERED_TRADES"
+            )
+            for each in found
+        ]
+        self.least_withdrawable[account] = min(amounts)
+        self._allow(
+            Difference.HELD, amounts, lambda n: 0 < amounts[0] - amounts[n] <= held[n] - held[0]
+        )
+        self.same("withdrawable", account, amounts)
 
     def compare_time_of_call(self, account: str) -> None:
         """For a call that the last order has caused."""
@@ -157,8 +192,9 @@ class Comparison:
         if all(calls):
             pairs = zip(calls, self._sent_at, strict=True)
             delays = [(datetime.fromisoformat(call["since"]) - at).seconds for call, at in pairs]
-            self._allow(Difference.LATER, delays, lambda n: 0 < delays[n] - delays[0] <= LATER_S)
-            self.same("seconds until the call", account, delays)
+            late = [0 if each in _CONFIRMED_S else each - _CONFIRMED_S[-1] for each in delays]
+            self._allow(Difference.LATER, late, lambda n: 0 < late[n] <= LATER_S)
+            self.same("delays of calls", account, late)
 
     def compare_statements(self, account: str, month: str) -> None:
         """They have each fill with the day on which it has settled, and the fails of each run."""
@@ -168,15 +204,33 @@ class Comparison:
             self.seed.counts["fails"] += row["section"] == "fails"
             self.seed.counts["liquidations"] += (row.get("note") or "").startswith("LIQ")
         found = [*map(_sums, rows)]
-        common = set.intersection(*found)
-        self.same("statements", account, [sorted(each - common) for each in found])
+        own = [sorted(each - set.intersection(*found)) for each in found]
+        if account in self._debtors:
+            unpaid = [
+                _sums(row for row in each if row.get("item") == "to_receive") for each in rows
+            ]
+            traded = [_sums(_as_traded(each)) for each in rows]
+            self._allow(
+                Difference.FAILS, own, lambda n: unpaid[n] != unpaid[0] and traded[n] == traded[0]
+            )
+        self.same("statements", account, own)
 
 
-def _sums(rows: list[dict[str, Any]]) -> set[str]:
+def _shares(portfolio: Portfolio) -> dict[str, int]:
+    return {symbol: each.quantity for symbol, each in portfolio.positions.items()}
+
+
+def _sums(rows: Iterable[Json]) -> set[str]:
+    """Events of different partitions have no order, and each partition has numbers of its own."""
     sums: dict[str, Counter[str]] = {}
     for row in rows:
         key = " ".join(str(row[name]) for name in row if name not in (*_SUMMED, *_INCIDENTAL))
-        sums.setdefault(key, Counter()).update(
-            {name: row[name] for name in _SUMMED if row.get(name)}
-        )
-    return {f"{key} {dict(amounts)}" for key, amounts in sums.items()}
+        sums.setdefault(key, Counter()).update({name: row.get(name) or 0 for name in _SUMMED})
+    return {f"{key} {[*amounts.values()]}" for key, amounts in sums.items()}
+
+
+def _as_traded(rows: Iterable[Json]) -> Iterator[Json]:
+    """A statement without all that depends on which purchases were paid."""
+    for row in rows:
+        if row["section"] not in _OF_SETTLEMENT or row["item"] == "to_deliver":
+            yield {key: row[key] for key in row if "settled" not in key and key != "status"}

@@ -31,6 +31,7 @@ _SETTINGS: Final = {
     **{f"addresses.{key}": [] for key in ("operations", "fix_market_data", "fix_market_data_http")},
     **{f"{key}.enabled": False for key in ("history", "surveillance", "access_log")},
     **{f"trading_day.{key}": "" for key in ("pre_open", "opening_auction", "closing_auction")},
+    "trading_day.time_zone": "UTC",
     "audit.checkpoint_s": 0,
     "fix_sessions": [],
     "ouch_users": [],

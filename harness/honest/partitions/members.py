@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from contextlib import suppress
+from datetime import date
 from decimal import Decimal
 from enum import StrEnum
 from typing import Any, Final
@@ -101,6 +102,13 @@ class Members:
         self.seed.note("payments", line)
         self.exchange.run(line, "--reference", f"bank-{self.seed.counts['payments']}")
         self.bank.paid_in[name] += amount
+
+    def bring_shares(self, name: str, symbol: str, worth: Decimal) -> None:
+        path, shares = self.exchange.folder / "shares.csv", int(worth / self.bids[symbol])
+        self.seed.note("deposits of shares", row := f"{name},{symbol},{shares},{self.bids[symbol]}")
+        path.write_text(f"account,symbol,quantity,price\n{row}\n")
+        self.exchange.run("accounts import-positions --force", path)
+        self.bank.trades.append(Trade(name, symbol, shares, Decimal(), date.min))
 
     def _due_to(self, name: str) -> Decimal:
         most = self.bank.worth(name, self.bids)

@@ -106,7 +106,8 @@ class Outages:
         members.send(STRANGER, symbol, shares, members.bids[symbol] + unpaid)
         members.trade(SAVER, symbol, -shares, unpaid)
         for each in PRICES:
-            members.move(each, members.bids[each]) if each == symbol else members.quote(each)
+            members.quote(each)
+        members.trade(FUND, symbol, -shares)
         other = self._symbol_beside([self._places[symbol]])
         try:
             members.send(SAVER, other, int(members.bank.cash(SAVER) * 9 / 10), Decimal(1)).cancel()
@@ -129,17 +130,22 @@ class Outages:
         self.members.withdraw_all(BORROWER)
 
     def _silence(self) -> None:
-        """A price falls while the borrower's sub-account cannot reach its cash at home."""
-        members, symbol = self.members, self._symbol_beside([0])
+        """A price falls, and its partition cannot hear that the borrower is rich elsewhere."""
+        members, further = self.members, self._symbol_beside([0])
+        silences = [(self._places[further], "relay"), (0, "relay"), (0, "node")]
+        symbol = self.chance.choice((further, self._symbols([0])[0]))
+        partition, kind = self.chance.choice(silences if symbol == further else silences[:2])
         self._borrow(symbol)
-        members.pay(BORROWER, cents(10 * members.bank.worth(BORROWER, members.bids)))
-        place, before = self._places[symbol], members.bids[symbol]
-        partition, kind = self.chance.choice([(place, "relay"), (0, "relay"), (0, "node")])
+        before, riches = members.bids[symbol], 10 * members.bank.worth(BORROWER, members.bids)
+        if symbol == further:
+            members.pay(BORROWER, cents(riches))
         self.seed.counts["dead relays" if kind == "relay" else "lost partitions"] += 1
         dead = self._kill(partition, kind)
+        if symbol != further:
+            members.bring_shares(BORROWER, further, riches)
         if self.chance.random() < 0.5:
             try:
-                members.spend(BORROWER, symbol, members.bank.cash(BORROWER) / 2)
+                members.spend(BORROWER, symbol, riches / 4)
             except Rejected as error:
                 members.expect(Promise.NAMED, error.reason == "PARTITION_AWAY", error)
         members.move(symbol, cents(before * self.chance.randint(30, 55) / 100))

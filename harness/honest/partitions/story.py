@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
-from datetime import timedelta
+from datetime import datetime, time, timedelta
 from decimal import Decimal
 from itertools import cycle
 from typing import Any, Final
@@ -47,8 +47,6 @@ POSITIONS: Final = {
     CASH: {"ACME": 50, "RARE": 200},
     HOUSE: {"BOLT": 100, "SLOW": 40},
 }
-_CONFIRMED_S: Final = 2
-"""Two revaluations confirm a call."""
 
 
 class Story:
@@ -90,13 +88,22 @@ class Story:
                 self.all.compare_statements(name, month)
 
     def _night(self) -> None:
+        """A jump must not pass the second in which the ledger states the result of its run."""
+        self._jump_to(self._close() + timedelta(seconds=1))
         self._day = next_weekday(self._day)
         self._months.add(f"{self._day:%Y-%m}")
         self.seed.note("days", f"{self._day:%a %Y-%m-%d}")
-        self.all.everywhere(lambda each: each.jump_to(f"{self._day}T09:45"))
-        for name in ACCOUNTS:
+        self._jump_to(datetime.combine(self._day, time(9, 45)))
+        for name in (STRANGER, *CUSTOMERS, FUND, DEALER):
             self.all.portfolio(name)
         self.all.compare_orders()
+
+    def _close(self) -> datetime:
+        hours = 16 if has_schedule(self.seed.number) else 24
+        return datetime.combine(self._day, time()) + timedelta(hours=hours)
+
+    def _jump_to(self, moment: datetime) -> None:
+        self.all.everywhere(lambda each: each.jump_to(moment))
 
     # --- the market ---
 
@@ -131,7 +138,6 @@ class Story:
         self._cancel(DEALER, symbol)
         self._quote(symbol)
         self._trade(FUND, symbol, (int(1_000 / before) + 10) * (1 if factor > 1 else -1))
-        self.all.everywhere(lambda each: each.advance(seconds=_CONFIRMED_S))
         self._wait(LATER_S * len(PRICES))
         self._answer_calls()
 
@@ -181,9 +187,8 @@ class Story:
 
     def _last_second(self) -> None:
         """Cash has no time to move before the run."""
-        moment = f"{self._day}T{15 if has_schedule(self.seed.number) else 23}:59:59"
-        self.seed.note("trades just before a run", moment)
-        self.all.everywhere(lambda each: each.jump_to(moment))
+        self.seed.note("trades just before a run", HOUSE)
+        self._jump_to(self._close() - timedelta(seconds=1))
         self._switch(self.all.portfolio(HOUSE))
 
     def _rally(self) -> None:
@@ -271,7 +276,7 @@ class Story:
 
     def _withdraw(self, now: Portfolio) -> None:
         self.all.pay("withdraw", now.account, cents(now.withdrawable) + CENT)
-        if amount := cents(now.withdrawable):
+        if amount := cents(self.all.least_withdrawable[now.account]):
             self.all.pay("withdraw", now.account, amount)
         if now.equity - amount < 5_000:
             self.all.pay("deposit", now.account, 10_000)

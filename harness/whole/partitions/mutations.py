@@ -14,7 +14,7 @@ from replicated_exchange.oms.state.exchange_state import ExchangeState
 from replicated_exchange.oms.state.partitions import Partitions
 
 
-def _in_its_code(function: Any, old: str, new: str) -> tuple[Any, str, Callable[[Any], Any]]:
+def in_its_code(function: Any, old: str, new: str) -> tuple[Any, str, Callable[[Any], Any]]:
     """For a function that a table refers to."""
     return function, "__code__", lambda _: edited(old, new)(function).__code__
 
@@ -23,7 +23,7 @@ MISTAKES: Final = (
     Mutation(
         "cash: a repeated page",
         "a taker books a repeated page twice",
-        *_in_its_code(
+        *in_its_code(
             messages.take_messages,
             "if version > peer.taken:",
             "if version > peer.taken or (topic == Topic.CASH and peer.links.pop(name, None)):",
