@@ -232,5 +232,7 @@ def _sums(rows: Iterable[Json]) -> set[str]:
 def _as_traded(rows: Iterable[Json]) -> Iterator[Json]:
     """A statement without all that depends on which purchases were paid."""
     for row in rows:
+        if row["section"] == "positions" and not row["quantity"]:
+            continue
         if row["section"] not in _OF_SETTLEMENT or row["item"] == "to_deliver":
             yield {key: row[key] for key in row if "settled" not in key and key != "status"}
