@@ -65,13 +65,13 @@ class Figures(NamedTuple):
     def with_cash(self, amount: int) -> Figures:
         """After so much has moved in."""
         values: tuple[Any, ...] = self
-        return self._make((*(each + amount for each in values[:_SUMS]), *values[_SUMS:]))
+        return Figures._make((*(each + amount for each in values[:_SUMS]), *values[_SUMS:]))
 
     def fitting(self) -> Figures:
         """With numbers of 64 bits."""
         values: tuple[Any, ...] = self
         rows = (tuple((key, clamped(n)) for key, n in each) for each in values[_ROWS:])
-        return self._make((*map(clamped, values[:_ROWS]), *rows))
+        return Figures._make((*map(clamped, values[:_ROWS]), *rows))
 
     def numbers(self) -> tuple[int, ...]:
         """The form in answers, which has no sectors."""

@@ -34,6 +34,7 @@ async def two_exchanges(folder):
         embedded_exchange(folder / "two", WITH_POST_TRADE, partitions=2) as two,
     ):
         for exchange in (one, two):
+            await exchange.verb("risk", "marks", "--quote-s", 0)  # ticks see different offers
             await play(exchange)
             await exchange.verb("accounts", "type", "ACC4", "cash")
         await two.kill("partition-1/relay")
