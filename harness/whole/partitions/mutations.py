@@ -66,7 +66,7 @@ MISTAKES: Final = (
 FOUND_AT: Final[dict[str, int]] = {
     "cash: a repeated page": 1,
     "payouts: the survey": 1,
-    "payouts: what other parts lack": 3,
+    "payouts: what other parts lack": 1,
     "restores: the comparison": 3,
     "restores: the higher total wins": 3,
 }
