@@ -220,7 +220,7 @@ def _debt(state: ExchangeState, account: AccountState) -> int:
     advanced = sum(
         max(min(each.unsettled - each.late_cash, each.unsettled - each.cash), 0)
         for each in (figures_of(state, account), *given)
-        if each.moved and not each.debt
+        if (each.moved or debt) and not each.debt
     )
     return max(debt, min(debt + advanced, whole.unsettled - whole.cash - whole.settlement_credit))
 

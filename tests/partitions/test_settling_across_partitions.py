@@ -11,14 +11,14 @@ pytestmark = [pytest.mark.embedded, pytest.mark.slow]
 either_way = pytest.mark.parametrize(("first", "second"), [("AAA", "ZZZ"), ("ZZZ", "AAA")])
 
 
-def market(kind, cash=0, shares=(), same_day=()):
+def market(kind, cash=0, shares=(), same_day=(), **settings):
     """ANN trades with BOB, who has all that he needs. The day is a Monday."""
     return Exchange(
         start="2027-03-01T10:00",
         instruments={"AAA": "100.00", "ZZZ": "100.00"},
         accounts={"ANN": {"type": kind, "cash": cash}, "BOB": {"type": "house", "cash": 10**6}},
         positions={"ANN": dict.fromkeys(shares, 100), "BOB": {"AAA": 1_000, "ZZZ": 1_000}},
-        settings={"clearing.cycles": dict.fromkeys(same_day, "T+0")},
+        settings={"clearing.cycles": dict.fromkeys(same_day, "T+0"), **settings},
         partitions=2,
     )
 
@@ -89,6 +89,19 @@ def test_cash_pays_for_what_is_due_today_before_what_is_due_tomorrow(first, seco
         exchange.run("accounts deposit ANN 6000")
         exchange.jump_to("2027-03-03T00:01")
         assert arrears(exchange) == ([40], [4_000])
+
+
+def test_a_debt_includes_the_fee_that_has_overdrawn_another_sub_account():
+    with market(
+        "house", shares=["ZZZ"], fees=[{"tier": "standard", "rates": {"add": "0.01"}}]
+    ) as exchange:
+        trade(exchange, "ANN", "BOB", "AAA")
+        exchange.jump_to("2027-03-03T00:00:02")
+        trade(exchange, "BOB", "ANN", "AAA")
+        exchange.run("accounts deposit ANN 1")  # for that fee, so that home needs no proceeds
+        trade(exchange, "BOB", "ANN", "ZZZ")
+        exchange.advance(seconds=2)
+        assert exchange.trader("ANN").get("/v1/portfolio")["call"]["amount"] == "10001.00"
 
 
 def test_a_settlement_credit_counts_once_and_in_any_partition():

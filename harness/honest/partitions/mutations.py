@@ -96,7 +96,7 @@ FOUND_AT: Final[dict[str, int]] = {
     "settlement: fetch the cash": 7,
     "liquidation: the whole account": 5,
     "cash: proceeds stay unsettled": 2,
-    "halts: one that has ended": 2,
+    "halts: one that has ended": 6,
     "halts: read them before matching": 2,
     "silence: wait for all answers": 2,
     "restores: halt the market": 3,
