@@ -10,7 +10,7 @@ from __future__ import annotations
 import contextlib
 import inspect
 import textwrap
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from functools import partial
 from typing import Any, NamedTuple
 
@@ -49,6 +49,7 @@ from replicated_exchange.cluster.storage import journal, segment
 from replicated_exchange.cluster.storage.journal import Journal
 from replicated_exchange.cluster.storage.segment import SegmentWriter
 from replicated_exchange.cluster.upgrades import Upgrades
+from replicated_exchange.harness.campaigns import Outcome
 from replicated_exchange.harness.simulation.automatic import is_automatic
 from replicated_exchange.harness.simulation.checks import Checks
 from replicated_exchange.harness.simulation.member import SimulatedNode
@@ -107,6 +108,11 @@ def edited(old: str, new: str = "pass") -> Without:
         return names[function.__name__]
 
     return edit
+
+
+def in_its_code(function: Any, old: str, new: str) -> tuple[Any, str, Without]:
+    """For a function that a table or another module refers to."""
+    return function, "__code__", lambda _: edited(old, new)(function).__code__
 
 
 def always(value: Any) -> Without:
@@ -1181,3 +1187,16 @@ def notice(mutation: Mutation, seed: int) -> str | None:
         with fast_path_class(None):
             violation = None if run_seed(seed) == outcome else "the trace differs from Python's"
     return violation if violation is not None and mutation.noticed_by in violation else None
+
+
+def search(
+    mistake: Mutation, seeds: Iterable[int], play: Callable[[int], Outcome]
+) -> tuple[int | None, int, str]:
+    """Play seeds of an embedded exchange with a mistake. Returns the seed that finds it or None,
+    how many were tried, and the failure."""
+    order = dict.fromkeys(seeds)
+    with without(mistake):
+        for tried, seed in enumerate(order, 1):
+            if (failure := play(seed).failure) and mistake.noticed_by in failure:
+                return seed, tried, failure
+    return None, len(order), ""

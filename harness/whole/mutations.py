@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
 from typing import Final
 
 from replicated_exchange.cluster.storage.database import Writer
@@ -12,8 +11,7 @@ from replicated_exchange.gateway.fix.session_layer.store import ProgressFile, Se
 from replicated_exchange.gateway.ouch import outbound
 from replicated_exchange.gateway.web import journal_tables
 from replicated_exchange.gateway.web.v1.stream import Stream
-from replicated_exchange.harness.campaigns import Outcome
-from replicated_exchange.harness.simulation.mutations import Mutation, always, edited, without
+from replicated_exchange.harness.simulation.mutations import Mutation, always, edited, search
 from replicated_exchange.harness.whole.run import run_seed
 from replicated_exchange.marketdata.gap_filler import GapFiller
 from replicated_exchange.oms.accounts.ledger import Position
@@ -203,15 +201,3 @@ def find(number: int, seeds: range) -> tuple[int | None, int, str]:
     tried, and the failure."""
     mistake = MISTAKES[number]
     return search(mistake, (FOUND_AT.get(mistake.rule, seeds.start), *seeds), run_seed)
-
-
-def search(
-    mistake: Mutation, seeds: Iterable[int], play: Callable[[int], Outcome]
-) -> tuple[int | None, int, str]:
-    """As `find`, for any simulation of the whole."""
-    order = dict.fromkeys(seeds)
-    with without(mistake):
-        for tried, seed in enumerate(order, 1):
-            if (failure := play(seed).failure) and mistake.noticed_by in failure:
-                return seed, tried, failure
-    return None, len(order), ""

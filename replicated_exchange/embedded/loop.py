@@ -139,7 +139,7 @@ class EmbeddedLoop(asyncio.SelectorEventLoop):
         return bool(self._outside_count or self._children)
 
     def descriptors(self) -> set[int]:
-        """The sockets of all hosts. The number of a closed one may belong to another file by now."""
+        """The sockets of all hosts. The number of a closed one may be in use again."""
         still_open = {
             fd for fd, each in self._inner._transports.items() if getattr(each, "_sock", None)
         }

@@ -7,9 +7,7 @@ from typing import Final
 from replicated_exchange.cluster.outages import Outages
 from replicated_exchange.harness.honest.partitions.members import Promise
 from replicated_exchange.harness.honest.partitions.run import compare, with_outages
-from replicated_exchange.harness.simulation.mutations import Mutation, always
-from replicated_exchange.harness.whole.mutations import search
-from replicated_exchange.harness.whole.partitions.mutations import in_its_code
+from replicated_exchange.harness.simulation.mutations import Mutation, always, in_its_code, search
 from replicated_exchange.oms.partitions import halts
 from replicated_exchange.oms.state.exchange_state import ExchangeState
 from replicated_exchange.oms.trading import (

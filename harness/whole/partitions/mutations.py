@@ -2,22 +2,20 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from typing import Any, Final
+from typing import Final
 
-from replicated_exchange.harness.simulation.mutations import Mutation, always, edited
-from replicated_exchange.harness.whole.mutations import search
+from replicated_exchange.harness.simulation.mutations import (
+    Mutation,
+    always,
+    edited,
+    in_its_code,
+    search,
+)
 from replicated_exchange.harness.whole.partitions.run import run_seed
 from replicated_exchange.oms.operators import payout_survey
 from replicated_exchange.oms.partitions import cash, messages
 from replicated_exchange.oms.state.exchange_state import ExchangeState
 from replicated_exchange.oms.state.partitions import Partitions
-
-
-def in_its_code(function: Any, old: str, new: str) -> tuple[Any, str, Callable[[Any], Any]]:
-    """For a function that a table refers to."""
-    return function, "__code__", lambda _: edited(old, new)(function).__code__
-
 
 MISTAKES: Final = (
     Mutation(

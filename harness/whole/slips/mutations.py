@@ -11,8 +11,7 @@ from replicated_exchange.cluster.sites.member import SiteMember
 from replicated_exchange.cluster.sites.witness import Witness
 from replicated_exchange.exchange.backups import make
 from replicated_exchange.exchange.lost_events import copies
-from replicated_exchange.harness.simulation.mutations import Mutation, always, edited
-from replicated_exchange.harness.whole.mutations import search
+from replicated_exchange.harness.simulation.mutations import Mutation, always, edited, search
 from replicated_exchange.harness.whole.slips.run import run_seed
 from replicated_exchange.oms.trading import payouts
 from replicated_exchange.posttrade.restore_confirmation import Takeover

@@ -35,9 +35,9 @@ def test_two_and_three_partitions_give_the_results_of_one():
 
 @pytest.mark.slow
 def test_outages_harm_nobody():
-    happened = {"dead relays", "lost partitions", "restores of home", "payouts"}
+    happened = {"dead relays", "lost partitions", "restores of all", "payouts"}
     checks = {f"checks that {each}" for each in (Promise.PAYOUT, Promise.STOPPED, Promise.SOLVENT)}
-    assert counts_of("--outages --seed 1 --rounds 3").keys() >= happened | checks
+    assert counts_of("--outages --seed 9 --rounds 3").keys() >= happened | checks
 
 
 @pytest.mark.slow
