@@ -12,6 +12,7 @@ from replicated_exchange.oms.events import RejectReason
 from replicated_exchange.oms.price import BASIS_POINTS
 from replicated_exchange.oms.state.exchange_state import ExchangeState
 from replicated_exchange.oms.state.partitions import Purpose, Topic
+from replicated_exchange.oms.trading.account_figures import debt_of, figures_of
 from replicated_exchange.oms.trading.margin_checks import borrows_shares, credit_of
 from replicated_exchange.oms.trading.risk import Refusal
 from replicated_exchange.oms.trading.settlement_late_cash import (
@@ -112,7 +113,12 @@ def free_cash(state: ExchangeState, account: AccountState) -> int:
     if account.account_type == AccountType.CASH:
         return account.cash - account.held_buys - account.held_fees() - account.late_cash
     short = (each for each in account.positions.values() if each.quantity < 0)
-    return means_of(state, account) - sum(max(x.quantity * x.mark - x.cost, 0) for x in short)
+    free = means_of(state, account) - sum(max(x.quantity * x.mark - x.cost, 0) for x in short)
+    if not (debt := debt_of(state, account.name)):
+        return free
+    # A sale that covers a debt ends it only when it settles, but a deposit must do so at once.
+    settled = account.cash - figures_of(state, account).unsettled
+    return min(free, max(settled + state.settlement_credit(account.name), -debt))
 
 
 def free_for_the_run(state: ExchangeState, account: AccountState) -> int:

@@ -104,6 +104,19 @@ def test_a_debt_includes_the_fee_that_has_overdrawn_another_sub_account():
         assert exchange.trader("ANN").get("/v1/portfolio")["call"]["amount"] == "10001.00"
 
 
+def test_a_deposit_ends_a_debt_in_another_partition_before_its_sale_settles():
+    with market("house") as exchange:
+        trade(exchange, "ANN", "BOB", "ZZZ")
+        exchange.jump_to("2027-03-03T00:00:02")
+        trade(exchange, "BOB", "ANN", "ZZZ")
+        for deposit, rest in ((4_000, "6000.00"), (6_000, None)):
+            exchange.advance(seconds=2)
+            exchange.run("accounts deposit ANN", deposit)
+            exchange.advance(seconds=3)
+            call = exchange.trader("ANN").get("/v1/portfolio")["call"]
+            assert (call and call["amount"]) == rest
+
+
 def test_a_settlement_credit_counts_once_and_in_any_partition():
     with market("house") as exchange:
         exchange.run("clearing member ANN --credit 15000")

@@ -140,7 +140,9 @@ class Comparison:
             if self._evens_out(account, views):
                 return self.portfolio(account)
             lacking = -(views[0].settled_cash or Decimal())
-            self._allow(Difference.DEBT, due, lambda n: due[0] < due[n] <= lacking)
+            today = self.oracle.now.replace(hour=0, minute=0, second=0, microsecond=0)
+            fees = sum(each.fee for each in self.oracle.trader(account).fills(start=today))
+            self._allow(Difference.DEBT, due, lambda n: due[0] - fees <= due[n] <= lacking)
         if not self.same("cash and positions", account, [(e.cash, _shares(e)) for e in views]):
             raise Ended
         self.same("amounts of calls", account, due)
