@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import csv
 import io
 import json
@@ -12,6 +13,7 @@ import pytest
 from support.embedded import embedded_exchange, entered, own_loop
 from trading_parts import BASE, DAY, comparable, play
 
+from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.tools import admin
 from replicated_exchange.exchange.config.settings import client_tls, node_addresses
 from replicated_exchange.exchange.records.store_location import store_location
@@ -27,15 +29,32 @@ def embedded_loop():
         yield loop
 
 
+class InStep:
+    """Marks depend on the quotes that ticks see, so both exchanges get each order between the same
+    two ticks."""
+
+    def __init__(self, exchange, barrier):
+        self.config, self._exchange, self._barrier = exchange.config, exchange, barrier
+
+    async def verb(self, *words):
+        await self._exchange.verb(*words)
+        await self.settle()
+
+    async def settle(self):
+        await self._exchange.settle()
+        await self._barrier.wait()
+        await asyncio.sleep(1.1 - system.time() % 1)
+
+
 @asynccontextmanager
 async def two_exchanges(folder):
     async with (
         embedded_exchange(folder / "one", WITH_POST_TRADE) as one,
         embedded_exchange(folder / "two", WITH_POST_TRADE, partitions=2) as two,
     ):
+        barrier = asyncio.Barrier(2)
+        await asyncio.gather(*(play(InStep(each, barrier)) for each in (one, two)))
         for exchange in (one, two):
-            await exchange.verb("risk", "marks", "--quote-s", 0)  # ticks see different offers
-            await play(exchange)
             await exchange.verb("accounts", "type", "ACC4", "cash")
         await two.kill("partition-1/relay")
         config = two.config.of_partition(1)
