@@ -11,6 +11,7 @@ from replicated_exchange.oms.commands import Command, CommandKind, NoteClearing,
 from replicated_exchange.oms.handlers import arrears
 from replicated_exchange.oms.handlers import clearing as handlers
 from replicated_exchange.oms.operators.declaration import WARNING, ByValues, OperatorCommand, Sender
+from replicated_exchange.oms.operators.payout_survey import after_survey, survey_sell_out
 from replicated_exchange.oms.operators.settings import (
     Field,
     Setting,
@@ -273,7 +274,8 @@ COMMANDS: Final = (
         alone=False,
         audience=Audience.ALL_ROLES,
         senders=Sender.VERBS | Sender.PAGE,
-        check=arrears.check_sell_out,
+        check=after_survey(arrears.check_sell_out),
+        survey=survey_sell_out,
         rows=_close_out_warning,
         is_idempotent=True,
     ),

@@ -21,6 +21,7 @@ from replicated_exchange.oms.price import format_amount, format_due, format_exac
 from replicated_exchange.oms.state.exchange_state import ExchangeState
 from replicated_exchange.oms.state.operator_tasks import Findings
 from replicated_exchange.oms.state.partitions import Purpose, Standing, Topic
+from replicated_exchange.oms.trading.account_figures import whole_figures
 from replicated_exchange.oms.trading.credit_old_rules import surplus
 from replicated_exchange.oms.trading.partition_cash import may_decide, standing_of
 from replicated_exchange.oms.trading.partition_cash_shortfall import free_cash
@@ -144,10 +145,38 @@ def _refusal_by_old_rules(state: ExchangeState, payout: _Payout, standings: list
     return ""
 
 
+def survey_sell_out(
+    state: ExchangeState, command: Command, findings: Findings, room: int
+) -> tuple[Findings, int, bool]:
+    """The debtor may have paid in another partition. A block of payouts does not matter here."""
+    partitions, name = state.partitions, command[1]
+    wants = partitions.wants[Purpose.PAYOUT]
+    if not state.is_divided or state.ledger is None or name not in state.accounts:
+        return (), 0, True
+    if not findings:
+        wants.pop(name, None)
+        partitions.want(Purpose.PAYOUT, name, 0, state.last_time_ns)
+        return _ASKED, _UNITS, False
+    if name in wants and not may_decide(state, Purpose.PAYOUT, name):
+        return _ASKED, 0, False
+    partitions.post(Topic.CASH, name)
+    if wants.pop(name, None) is None:
+        problem = (
+            f"not every partition has answered in time, and {name} may have paid in one of them: "
+            "repeat the command when `exchange partitions check` finds them all"
+        )
+        return (problem,), _UNITS, True
+    whole = whole_figures(state, state.ledger.accounts[name])
+    if whole.debt and whole.means >= whole.unsettled:
+        problem = f"{name} has the cash for its debt by now: see `exchange clearing debts`"
+        return (problem,), _UNITS, True
+    return (), _UNITS, True
+
+
 def after_survey(
     check: Callable[[ExchangeState, Command], object],
 ) -> Callable[[ExchangeState, Command], object]:
-    """The check of a payout that `survey_payouts` has preceded."""
+    """The check of a command that one of these surveys has preceded."""
 
     def check_both(state: ExchangeState, command: Command) -> object:
         refuse_if(next(iter(state.findings), ""))

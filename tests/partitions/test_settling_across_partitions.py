@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from replicated_exchange.clients.errors import Rejected
-from replicated_exchange.embedded.exchange import Exchange
+from replicated_exchange.embedded.exchange import CommandFailed, Exchange
 
 pytestmark = [pytest.mark.embedded, pytest.mark.slow]
 either_way = pytest.mark.parametrize(("first", "second"), [("AAA", "ZZZ"), ("ZZZ", "AAA")])
@@ -47,6 +47,59 @@ def test_proceeds_keep_their_date_in_another_partition(first, second):
         trade(exchange, "ANN", "BOB", second)
         exchange.jump_to("2027-03-03T10:00")
         assert (arrears(exchange), ann.portfolio().settled_cash) == (([], []), 0)
+
+
+def refusal(exchange, line):
+    try:
+        exchange.run(line)
+    except CommandFailed as error:
+        return str(error)
+    return ""
+
+
+def after_a_default(partitions):
+    """Nobody has cash. ANN sells to BAD, who never pays, and buys from BOB with the proceeds."""
+    kinds = {"ANN": "cash", "BOB": "cash", "BAD": "house"}
+    with Exchange(
+        start="2027-03-01T10:00",
+        instruments={"AAA": "100.00", "ZZZ": "100.00"},
+        accounts={name: {"type": kind, "cash": 0} for name, kind in kinds.items()},
+        positions={"ANN": {"AAA": 100}, "BOB": {"ZZZ": 100}},
+        partitions=partitions,
+    ) as exchange:
+        trade(exchange, "BAD", "ANN", "AAA")
+        trade(exchange, "ANN", "BOB", "ZZZ")
+        assert "cannot be withdrawn" in refusal(exchange, "accounts withdraw BOB 1 --yes")
+        exchange.jump_to("2027-03-03T10:00")
+        shown = {name: exchange.trader(name).portfolio() for name in kinds}
+        return (
+            arrears(exchange),
+            {n: (x.settled_cash, x.withdrawable, bool(x.call)) for n, x in shown.items()},
+            [n for n in kinds if not refusal(exchange, f"accounts withdraw {n} 10000 --yes")],
+            exchange.run("clearing check")["is_ok"],
+        )
+
+
+def test_proceeds_from_a_buyer_that_never_pays_have_the_results_of_one_partition():
+    """The central counterparty pays the seller, and keeps the shares for the buyer's debt."""
+    one = after_a_default(1)
+    assert after_a_default(2) == one
+    assert (one[0], *one[2:]) == (([100], [10_000]), ["BOB"], True)
+
+
+@pytest.mark.parametrize("deposit", [1, 10_000])
+def test_a_sell_out_waits_for_the_partition_in_which_the_debtor_may_have_paid(deposit):
+    line = "clearing sell-out ANN ZZZ 50 --price 100.00"
+    with market("house") as exchange:
+        trade(exchange, "ANN", "BOB", "ZZZ")
+        exchange.jump_to("2027-03-03T00:00:02")
+        exchange.kill("partition-1/relay")
+        exchange.run("accounts deposit ANN", deposit)
+        assert "ANN may have paid" in refusal(exchange, line)
+        exchange.restart("partition-1/relay")
+        problem = refusal(exchange, line)
+        left = exchange.trader("ANN").positions()["ZZZ"].quantity
+        assert (bool(problem), left) == ((False, 50) if deposit == 1 else (True, 100))
 
 
 def test_the_proceeds_of_shares_that_are_never_delivered_pay_for_nothing():
