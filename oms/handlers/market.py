@@ -44,6 +44,7 @@ from replicated_exchange.oms.trading.market_change_stages import (
 from replicated_exchange.oms.trading.market_changes import day_end, put
 from replicated_exchange.oms.trading.partition_cash import repeat_requests, requests_are_due
 from replicated_exchange.oms.trading.partition_margin import round_is_due, round_stages
+from replicated_exchange.oms.trading.partition_pings import due_pings, send_pings
 from replicated_exchange.oms.trading.partition_summaries import SUMMARY, summary_is_due
 from replicated_exchange.oms.trading.price_protection import WATCH, protection_stages, watch_is_due
 from replicated_exchange.oms.trading.start_of_day import first_day
@@ -125,6 +126,7 @@ def _watch_accounts(turn: StageRun, moved: tuple[int, ...] | None = None) -> Sta
     turn.events += liquidate(turn.state)
     if turn.state.partitions.peers:
         turn.events += repeat_requests(turn.state)
+        send_pings(turn.state)
     turn.spend(len(turn.state.listings if moved is None else moved) // 2)
     return ()
 
@@ -168,7 +170,10 @@ def clock_is_due(state: ExchangeState, now_ns: int) -> bool:
         return True
     if state.expiries.is_due(now_ns) or (
         state.partitions.peers
-        and any(due(state, now_ns) for due in (requests_are_due, summary_is_due, round_is_due))
+        and any(
+            due(state, now_ns)
+            for due in (requests_are_due, summary_is_due, round_is_due, due_pings)
+        )
     ):
         return True
     if state.lost_history.calls and lost_history.calls_are_over(state, now_ns):

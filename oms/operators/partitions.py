@@ -75,7 +75,11 @@ def _check_release(state: ExchangeState, command: Command) -> None:
 
 
 def _release(state: ExchangeState, command: Command) -> list[Event]:
-    state.partitions.unread.clear()
+    partitions = state.partitions
+    for number in partitions.unread | partitions.comparing if state.is_divided else ():
+        if number in partitions.peers and partitions.peers[number].reports:
+            partitions.ping(number, state.last_time_ns, wait_ns=0)
+    partitions.unread.clear()
     return lost_history.release(state)
 
 

@@ -17,12 +17,13 @@ from replicated_exchange.oms.partitions.common_data import COMMON, common_names
 from replicated_exchange.oms.partitions.halts import ACTIONS, CANCELS, HALTS, LISTINGS
 from replicated_exchange.oms.partitions.indices import INDICES
 from replicated_exchange.oms.partitions.summaries import SUMMARIES, greet
-from replicated_exchange.oms.partitions.topics import Messages
+from replicated_exchange.oms.partitions.topics import Messages, Number
 from replicated_exchange.oms.state.exchange_state import ExchangeState
 from replicated_exchange.oms.state.partitions import MARKET, Partitions, Peer, Topic, halt_name
 from replicated_exchange.oms.trading.kill_switch import watch_limits
 from replicated_exchange.oms.trading.lost_history import note_compared, note_peers, take_loss
 from replicated_exchange.oms.trading.margin_calls import follow_calls_elsewhere
+from replicated_exchange.oms.trading.partition_pings import read_ping, take_ping
 from replicated_exchange.oms.trading.partition_reports import forget_reports
 from replicated_exchange.oms.trading.work import NotNow, room_of_a_command, spend
 
@@ -39,6 +40,7 @@ _EARLIER: Final = Messages(Topic.EARLIER_HISTORY, None, lambda *_: None, _take_e
 _LOSS: Final = Messages(
     Topic.LOSS, bool, lambda state, *_: bool(state.lost_history.gaps), take_loss
 )
+_PINGS: Final = Messages(Topic.PING, tuple[Number, Number], read_ping, take_ping)
 TOPICS: Final[dict[int, Messages[Any]]] = {
     int(each.topic): each
     for each in (
@@ -49,6 +51,7 @@ TOPICS: Final[dict[int, Messages[Any]]] = {
         ACTIONS,
         _EARLIER,
         _LOSS,
+        _PINGS,
         *COMMON,
         *SUMMARIES,
         *INDICES,
@@ -174,6 +177,7 @@ def take_messages(state: ExchangeState, command: Command) -> list[Event]:
             peer.taken = version
     if messages and tuple(messages[-1]) == _read_since(partitions.returned_ns):
         partitions.unread.pop(source, None)
+        partitions.unechoed.pop(source, None)
     if is_last and known_since_ns == partitions.since_ns:
         events += note_compared(state, source)
     return events

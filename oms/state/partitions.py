@@ -29,6 +29,8 @@ _CASH_LINE: Final = "cash "
 RETURN_LINE: Final = "catching up"
 """The line of the orders that arrive in the first RETURN_WAIT_NS after an outage."""
 RETURN_WAIT_NS: Final = 2 * _SECOND_NS
+_ECHO_WAIT_NS: Final = 3 * _SECOND_NS
+"""Longer than a failover."""
 
 
 class Topic(IntEnum):
@@ -46,6 +48,7 @@ class Topic(IntEnum):
     EARLIER_HISTORY = 10
     CANCEL = 11
     READ_SINCE = 12  # in no outbox: it ends the last page for a partition that catches up
+    PING = 13
     SHARES = 20
     TOTALS = 21
     BREAKERS = 22
@@ -241,6 +244,7 @@ _TABLES: Final = (
         *("stated", "floors", "postponed"),
     ),
     *("unread", "deferred", "canceled_ns"),
+    *("pinged_ns", "echoed_ns", "unechoed"),
 )
 
 
@@ -264,6 +268,10 @@ class Partitions:
         self.mute: dict[int, None] = {}
         """The partitions that have missed a deadline, and have not answered since. Their cash may
         be unable to arrive, so they are not asked to send more."""
+        self.pinged_ns: dict[int, int] = {}  # by partition: see oms/trading/partition_pings.py
+        self.echoed_ns: dict[int, int] = {}
+        self.unechoed: dict[int, int] = {}
+        """The partitions that owe an echo, each with the time from which its figures are stale."""
         self.elsewhere: dict[str, int] = {}  # the partitions of the instruments of others
         self.keeps: dict[str, int] = {}  # by account: see KeepCash
         self.wants: dict[int, dict[str, Want]] = {int(each): {} for each in Purpose}
@@ -364,6 +372,10 @@ class Partitions:
         if self.is_home:
             self.post(topic, name)
 
+    def ping(self, number: int, now_ns: int, wait_ns: int = _ECHO_WAIT_NS) -> None:
+        self.pinged_ns[number], self.unechoed[number] = now_ns, now_ns + wait_ns
+        self.post(Topic.PING, to=[number])
+
     def note_halt(self, name: str, level: int, now_ns: int, *, cancels: bool = False) -> None:
         """Record the level that this partition has given a party or the market. At home it replaces
         all that are known here."""
@@ -459,6 +471,15 @@ class Partitions:
         """The other sub-accounts, and the cash in transit."""
         rest = added(each.figures for each in self.reports(account))
         return rest.with_cash(-rest.moved - self.moved(account))
+
+    def rest_for_open_orders(self, account: str, now_ns: int) -> Figures:
+        """The same, but a silent partition may have spent what it had. Its sub-account counts only
+        if it lacks cash, and no cash in transit does."""
+        silent = [number for number, stale_ns in self.unechoed.items() if stale_ns <= now_ns]
+        if not silent:
+            return self.rest_of(account)
+        reports = ((number, peer.reports.get(account)) for number, peer in self.peers.items())
+        return added(x.figures for at, x in reports if x and (at not in silent or x.free < 0))
 
     def spendable_elsewhere(self, account: str) -> int:
         """The cash that other sub-accounts can spend without asking, now or when it arrives."""

@@ -134,7 +134,10 @@ def _refusal_in_a_partition(
         refusal = refusal_of_margin(state, position, *change, beside=(added(dependents), None))
     if refusal is None or not (is_open or partitions.has_all_answers(name)):
         return refusal
-    rest = partitions.rest_of(name), 0 if is_open else partitions.spendable_elsewhere(name)
+    if is_open:
+        rest = partitions.rest_for_open_orders(name, state.last_time_ns), 0
+    else:
+        rest = partitions.rest_of(name), partitions.spendable_elsewhere(name)
     return refusal_of_margin(state, position, *change, beside=rest)
 
 

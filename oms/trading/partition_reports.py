@@ -94,6 +94,7 @@ def keep_report(state: ExchangeState, source: int, name: str, report: Report) ->
 def forget_reports(state: ExchangeState, source: int) -> None:
     """Those of a lost history. O(sessions + calls)."""
     peer = state.partitions.peers[source]
+    state.partitions.unechoed.pop(source, None)
     if peer.reports:
         peer.reports = BigDict()
         state.note_partitions()

@@ -75,7 +75,8 @@ def _late_in_a_partition(state: ExchangeState, position: Position, late: int, is
     alone = late + sum(max(-each.cash_in_time(date), 0) for each in others)
     if not (is_open or partitions.has_all_answers(name)):
         return alone
-    rest = partitions.rest_of(name)
+    now_ns = state.last_time_ns
+    rest = partitions.rest_for_open_orders(name, now_ns) if is_open else partitions.rest_of(name)
     due = money_due(state, account) if follows_ledger(state) else ()
     together = account.late_cash - rest._replace(due=rest.due + due).cash_in_time(date)
     return min(late, together) if is_open else min(alone, max(together, account.late_cash))

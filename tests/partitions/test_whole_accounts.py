@@ -207,6 +207,84 @@ def test_an_operator_learns_why_home_cannot_settle():
     assert market.operate(0, Kind.SETTLE, 20270302) == ""
 
 
+def stop_market(count, kind, cash):
+    """ANN's stop in NVDA holds 110 a share, and `trigger` makes it need 119."""
+    market = Market(count, kind, cash, 1_000, BOB=("house", 10**6))
+    market.apply(1, (1, "ANN", 9, "", "S", "NVDA", BUY, 3, 0, 100, 0, (110 * UNIT,)))
+    market.relay()
+    market.trade("BOB", "NVDA", BUY, 100, 109)
+    market.order("MM", "NVDA", SELL, 100, 119)
+    market.wait(4)
+    return market
+
+
+def trigger(market, price=110):
+    for account, side in (("MM", SELL), ("BOB", BUY)):
+        market.order(account, "NVDA", side, 100, price, relays=False)
+    market.check()
+    return market.shares("NVDA")
+
+
+@DEAD_RELAYS
+@pytest.mark.parametrize(("kind", "cash", "spent"), [("cash", 11_900, 5), ("margin", 7_000, 5)])
+def test_a_stop_does_not_spend_the_cash_of_a_silent_partition_again(working, kind, cash, spent):
+    assert trigger(stop_market(2, kind, cash)) == 100
+    market = stop_market(2, kind, cash)
+    assert names(market.order("ANN", "AAPL", BUY, spent, 100, relays=False)) == ["OrderAccepted"]
+    market.wait(5, working)
+    market.reload(1, market.backup(1))
+    assert trigger(market) == 0
+
+
+@pytest.mark.parametrize("story", ["quiet", "failover", "back", "third is away", "restored"])
+def test_a_stop_keeps_the_cash_of_a_partition_that_answers(story):
+    market = stop_market(3, "cash", 11_900)
+    market.down = {2} if story == "third is away" else set()
+    market.advance(600)
+    market.wait(2 if story == "failover" else 0 if story == "quiet" else 6, [])
+    if story == "restored":
+        market.restore(0, market.backup(0))
+    if story != "failover":
+        market.relay()
+    assert trigger(market) == 100
+
+
+@pytest.mark.parametrize(("is_released", "bought"), [(True, 0), (False, 100)])
+def test_a_returning_partition_trusts_only_the_figures_that_it_has_read(is_released, bought):
+    market = stop_market(2, "cash", 11_900)
+    market.wait(0 if is_released else 6, [])
+    market.apply(1, (Kind.CATCH_UP,))
+    market.apply(1, (Kind.RELEASE_PARTITION,) if is_released else market.page(0, 1))
+    assert (market.state(1).partitions.returned_ns, trigger(market)) == (0, bought)
+
+
+def test_a_stop_that_closes_a_position_needs_no_other_partition():
+    market = Market(2, "margin", 5_000, 1_000, BOB=("house", 10**6))
+    market.buy("NVDA", 100, side=SHORT)
+    market.apply(1, (1, "ANN", 9, "", "S", "NVDA", BUY, 3, 0, 100, 0, (105 * UNIT,)))
+    market.order("MM", "NVDA", SELL, 100, 109)
+    market.wait(6, [])
+    assert (market.shares("NVDA"), trigger(market, 105)) == (-100, 0)
+
+
+@pytest.mark.parametrize("kind", ["cash", "margin", "house"])
+def test_funded_orders_cause_one_message_for_each_account_and_second(kind):
+    market = Market(2, kind, 100_000)
+    for name in ("ANN", "MM"):
+        assert market.operate(1, Kind.KEEP_CASH, name, 10_000 * UNIT) == ""
+    market.wait(3)
+
+    def posted():
+        return [each.state.partitions.version for each in market.services]
+
+    before = posted()
+    for symbol in ("AAPL", "NVDA") * 20:
+        market.buy(symbol, 1)
+    assert posted() == before
+    market.wait(5)
+    assert posted() == [each + 2 for each in before]
+
+
 # --- buying power ---
 
 
