@@ -50,6 +50,9 @@ KINDS: Final = frozenset(
 )
 _HALTS: Final = TradingState.HALTED, TradingState.EMERGENCY_CLOSED
 _MARKET: Final = "market"
+_IS_EQUAL: Final = (
+    "is equal, and is taken for its repetition: if it is another payment, book this one by hand"
+)
 
 
 class Subject(StrEnum):
@@ -90,6 +93,12 @@ class Item(NamedTuple):
     @property
     def has_obstacle(self) -> bool:
         return self.standing not in tuple(Standing)
+
+    @property
+    def is_unbooked(self) -> bool:
+        """Whether it is a payment that an obstacle keeps out of the balances."""
+        is_missing = self.has_obstacle and not self.standing.endswith(_IS_EQUAL)
+        return is_missing and self.subject == Subject.PAYMENT
 
 
 def matters(event: Event) -> bool:
@@ -135,10 +144,7 @@ def with_repetitions(items: Iterable[Item], present: Iterable[Found]) -> Iterato
                 standing = Standing.DONE
             elif standing == Standing.OPEN and (same := next(possible, None)):
                 equal.remove(same)
-                standing = (
-                    f"booking {same.number} is equal, and is taken for its repetition: if it is "
-                    "another payment, book this one by hand"
-                )
+                standing = f"booking {same.number} {_IS_EQUAL}"
         yield item._replace(standing=standing)
 
 

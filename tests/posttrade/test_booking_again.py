@@ -200,3 +200,33 @@ async def test_each_partition_books_its_own_and_home_fetches_the_cash(tmp_path):
         await exchange.catch_up()
         await exchange.verb(*CONFIRM, "--yes")
         assert states()[1].ledger.accounts["ACC2"].positions["NVDA"].quantity == 9
+
+
+@pytest.mark.parametrize("remedy", ["add", "--leave-out", "--force"])
+async def test_a_payment_that_cannot_be_booked_holds_the_confirmation(tmp_path, remedy):
+    async with embedded_exchange(tmp_path / "x") as exchange:
+        await run(exchange, f"backup {tmp_path}/b", "accounts add NEW")
+        await run(exchange, "accounts transfer ACC1 NEW 300", WITHDRAWAL)
+        await restore(exchange, tmp_path / "b")
+        assert "1 payment could not be booked" in await exchange.refusal(*CONFIRM, "--yes")
+        assert (gained(exchange), exchange.leader_now().state.lost_history.waits) == (-5_000, True)
+        transfer, _ = (await exchange.verb(*CONFIRM, "--list"))["lost"]
+        options = {"--force": [remedy], "--leave-out": [remedy, transfer["event_seq"]]}
+        if remedy == "add":
+            await run(exchange, "accounts add NEW")
+        assert (await exchange.verb(*CONFIRM, "--yes", *options.get(remedy, ())))["confirmed"]
+        assert gained(exchange) == (-5_300 if remedy == "add" else -5_000)
+
+
+async def test_force_confirms_without_the_post_trade_process_which_follows_later(tmp_path):
+    keys = WITH_POST_TRADE | {"archive.folder": '"archive"'}
+    async with embedded_exchange(tmp_path / "x", keys) as exchange:
+        await run(exchange, f"backup {tmp_path}/b", WITHDRAWAL, "records archive flush")
+        await restore(exchange, tmp_path / "b")
+        await exchange.kill("posttrade")
+        assert "add --force" in await exchange.refusal(*CONFIRM, "--yes")
+        assert (await exchange.verb(*CONFIRM, "--yes", "--force"))["unknown"] == ["posttrade"]
+        await run(exchange, "accounts withdraw ACC1 1")
+        assert gained(exchange) == -5_001
+        await exchange.restart("posttrade")
+        await run(exchange, "records archive flush")

@@ -34,6 +34,7 @@ from replicated_exchange.exchange.commands.partition_turns import facts_of_each,
 from replicated_exchange.exchange.commands.records.events import event_reader
 from replicated_exchange.exchange.commands.recovery.backup import EXISTING, key_option, keys_in
 from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.config.process_table import POST_TRADE
 from replicated_exchange.exchange.output import counted, joined, report, say, wants_json, warn
 from replicated_exchange.exchange.records.posttrade_status import post_trade_status
 from replicated_exchange.oms.operators.confirmations import CONFIRMING
@@ -88,7 +89,10 @@ def _events_or_all(_: click.Context, __: click.Parameter, said: Sequence[str]) -
     help="Never repeat this event of the list, or `all` of them; repeatable.",
 )
 @click.option(
-    "--force", is_flag=True, help="Confirm even if the folder of an old node cannot be read."
+    "--force",
+    is_flag=True,
+    help="Confirm even if a payment cannot be booked, the folder of an old node cannot be read, "
+    "or the post-trade process does not answer.",
 )
 @yes_option
 def confirm_restore(
@@ -119,7 +123,7 @@ def confirm_restore(
             report(_facts(config, turns))
             return
         for turn in turns:
-            turn.look_at_destinations()
+            turn.look_at_destinations(force=force)
         due = [each for each in turns if each.gaps or each.has_work(left_out)]
         if not force and _ALL not in leave_out:
             _check_read(due)
@@ -128,6 +132,8 @@ def confirm_restore(
         waiting = [number for turn in due for number in turn.book_again(left_out)]
     then = ". Then repeat this command" + ", to confirm the loss" * any(each.gaps for each in due)
     end_if_waiting(waiting, then, **({} if config.partitions else _facts(config, turns)))
+    if not force:
+        _check_booked(due)
     own_reason = reason()
     lines = [each.config.labelled(each.confirm(own_reason)) for each in turns]
     report(_facts(config, turns), *lines)
@@ -175,6 +181,17 @@ def _check_read(turns: Sequence[_Turn]) -> None:
         raise Failed(
             f"nothing was confirmed: {joined(unread)} cannot be read, and may have further "
             "payments. Remove the cause, or compare with the bank and repeat with --force"
+        )
+
+
+def _check_booked(turns: Sequence[_Turn]) -> None:
+    """Payouts must not start from balances that are known to be wrong."""
+    lists = (each.rebooking.undone for each in turns if each.gaps and each.rebooking)
+    if events := [item.event_seq for each in lists for item in each.items if item.is_unbooked]:
+        raise Failed(
+            f"the loss is not confirmed, because {counted(len(events), 'payment')} could not be "
+            f"booked, from event {events[0]} on. Follow the warnings, and repeat this command. To "
+            "confirm first and book by hand afterwards, add --leave-out EVENT or --force"
         )
 
 
@@ -231,10 +248,11 @@ class _Turn:
     def has_work(self, left_out: set[int]) -> bool:
         return self.rebooking is not None and self.rebooking.has_work(left_out)
 
-    def look_at_destinations(self) -> None:
+    def look_at_destinations(self, *, force: bool) -> None:
         """Print what they would lose, and add the gaps for which they wait."""
         latest = self._latest
-        parts, self.unknown = _parts_at_rest(self.config, latest[0].resumed if latest else 1)
+        resumed = latest[0].resumed if latest else 1
+        parts, self.unknown = _parts_at_rest(self.config, resumed, force=force)
         waiting = {
             name: one["later_events"] for name, one in parts.items() if "later_events" in one
         }
@@ -321,7 +339,7 @@ def _parts(config: Config) -> Parts | None:
     return parts
 
 
-def _parts_at_rest(config: Config, resumed: int) -> tuple[Parts, list[str]]:
+def _parts_at_rest(config: Config, resumed: int, *, force: bool) -> tuple[Parts, list[str]]:
     """The parts, and the names of those that neither wait for a confirmation nor have reached the
     events from `resumed` on. A process that has just started needs a moment for one of the two."""
     deadline_s = system.monotonic() + _PATIENCE_S
@@ -341,10 +359,13 @@ def _parts_at_rest(config: Config, resumed: int) -> tuple[Parts, list[str]]:
             )
             if is_late or (is_watched and all(parts[name]["problem"] for name in unknown)):
                 return parts, unknown
+        if is_late and force:
+            return {POST_TRADE.name: {"problem": "it does not answer"}}, [POST_TRADE.name]
         if is_late:
             raise Failed(
                 f"the post-trade process does not answer at {config.addresses.posttrade}, and only "
-                "it knows what each destination would lose: start it, and repeat the command"
+                "it knows what each destination would lose: start it, and repeat the command. "
+                "If it cannot start, and this is the real exchange, add --force"
             )
         system.sleep(_LOOK_EVERY_S)
 
