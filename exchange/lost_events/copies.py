@@ -34,6 +34,7 @@ from replicated_exchange.exchange.records.archive_location import FEW_ATTEMPTS, 
 from replicated_exchange.exchange.service.replicated import ExchangeService
 from replicated_exchange.oms.events import Event
 from replicated_exchange.posttrade.archive import manifest as archived
+from replicated_exchange.posttrade.archive.history import history
 from replicated_exchange.posttrade.consumer import Unavailable
 from replicated_exchange.posttrade.store.connect import connect
 from replicated_exchange.posttrade.store.database import Location
@@ -154,13 +155,25 @@ def merged(copies: Sequence[Copy]) -> list[Found]:
     return [events[number] for number in sorted(events)]
 
 
+def abandoned(copies: Sequence[Copy]) -> set[int]:
+    """The events after which an earlier history went on, as the real exchange does after a
+    rehearsal. Otherwise no event is older than one with a lower number."""
+    runs = _runs(span for each in copies if not each.is_store for span in each.spans)
+    marks = [(each.event_seq, each.time_ns, each.is_certain) for each in merged(copies)]
+    marks += ((run.last, run.last_ns, True) for run in runs)
+    found, latest_ns = set(), 0
+    for event_seq, time_ns, counts in sorted(marks):
+        if time_ns < latest_ns - _SECOND_NS:
+            found.add(event_seq)
+        latest_ns = max(latest_ns, time_ns * counts)
+    return found
+
+
 def open_ends(copies: Sequence[Copy], loss: Loss) -> list[Span]:
     """The runs of known events that others may have followed. Only the logs of a majority of the
     voters show that a history has ended."""
     spans = [Span(gap.kept, gap.kept, 0) for gap in loss.gaps]
-    runs: list[Span] = []
-    for span in sorted([*spans, *(s for each in copies if not each.is_store for s in each.spans)]):
-        _extend(runs, span)
+    runs = _runs([*spans, *(s for each in copies if not each.is_store for s in each.spans)])
     ends = set()
     for term, last in (each.log_end for each in copies):
         logs = [each for each in copies if each.log_end[0] == term]
@@ -168,6 +181,13 @@ def open_ends(copies: Sequence[Copy], loss: Loss) -> list[Span]:
         if 2 * len({node for each in logs for node in each.nodes} & voters) > len(voters):
             ends.add(last)
     return [run for run in runs if run.last not in ends]
+
+
+def _runs(spans: Iterable[Span]) -> list[Span]:
+    runs: list[Span] = []
+    for span in sorted(spans):
+        _extend(runs, span)
+    return runs
 
 
 def _extend(spans: list[Span], span: Span) -> None:
@@ -335,12 +355,18 @@ class _Search:
     def archive(self, location: str, copy: Copy) -> None:
         archive = open_archive(self._config, location, self._key, FEW_ATTEMPTS)
         assert archive is not None, "it has a location"
-        for segment in archive.segments():
+        segments = archive.segments()
+        counting = {each.segment.first_event for each in history(segments)}
+        for segment in segments:
+            is_other = self._loss.contradicts(segment.first_event, segment.first_time_ns)
+            if is_other and segment.first_event not in counting:
+                continue  # a rehearsal from before the backup, in the archive of this history
             self._check(segment.exchange_id, segment.first_event, segment.first_time_ns)
             if self._loss.has(segment.first_event, segment.last_event):
                 try:
                     for _, _, time_ns, first, events in archive.frames(segment, archived.EVENTS):
-                        self._take(copy, first, time_ns, events)
+                        if not self._loss.contradicts(first, time_ns):
+                            self._take(copy, first, time_ns, events)
                 except archived.Damaged as error:
                     copy.problem = str(error)
 

@@ -6,7 +6,7 @@ events of several lost histories and of the present one can be read as one seque
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Container, Iterable, Iterator, Sequence
 from enum import StrEnum
 from typing import Any, Final, NamedTuple
 
@@ -50,6 +50,10 @@ KINDS: Final = frozenset(
 )
 _HALTS: Final = TradingState.HALTED, TradingState.EMERGENCY_CLOSED
 _MARKET: Final = "market"
+_ABANDONED: Final = (
+    "an earlier history went on after it, as after a rehearsal: leave it out, and repeat it by "
+    "hand only if it was real"
+)
 _IS_EQUAL: Final = (
     "is equal, and is taken for its repetition: if it is another payment, book this one by hand"
 )
@@ -109,14 +113,22 @@ def matters(event: Event) -> bool:
     return booked.reason in REASONS and not booked.note.startswith(START_NOTE)
 
 
-def items_in(events: Sequence[Found], is_lost: Callable[[int], object]) -> list[Item]:
+def items_in(
+    events: Sequence[Found], is_lost: Callable[[int], object], abandoned: Container[int] = ()
+) -> list[Item]:
     """The list for the events of one partition, which ascend. Those of the present history show
-    what operators have decided since."""
+    what operators have decided since. The `abandoned` ones are listed, but decide nothing."""
+    items = _items_of([each for each in events if each.event_seq not in abandoned], is_lost)
+    others = _items_of([each for each in events if each.event_seq in abandoned], is_lost)
+    items += (each._replace(standing=_ABANDONED) for each in others if each.event_seq in abandoned)
+    return sorted(items, key=lambda each: ([*Subject].index(each.subject), each.event_seq))
+
+
+def _items_of(events: Sequence[Found], is_lost: Callable[[int], object]) -> list[Item]:
     payments = _Payments(is_lost)
     for each in events:
         payments.take(each)
-    items = [*payments.items.values(), *_controls(events, is_lost)]
-    return sorted(items, key=lambda each: ([*Subject].index(each.subject), each.event_seq))
+    return [*payments.items.values(), *_controls(events, is_lost)]
 
 
 def with_repetitions(items: Iterable[Item], present: Iterable[Found]) -> Iterator[Item]:

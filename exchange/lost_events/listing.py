@@ -14,6 +14,7 @@ from replicated_exchange.exchange.lost_events.copies import (
     Loss,
     Places,
     Span,
+    abandoned,
     copies_of,
     merged,
     open_ends,
@@ -85,7 +86,7 @@ def undone_after(config: Config, exchange_id: str, kept: int, kept_ns: int = 0) 
     gap = Gap(kept, base_of(kept) + SHARD_NUMBERS)
     loss = Loss(exchange_id, [gap], (kept, kept_ns))
     copies = copies_of(config, loss, Places())
-    return Undone(items_in(merged(copies), loss.has), copies, loss)
+    return Undone(items_in(merged(copies), loss.has, abandoned(copies)), copies, loss)
 
 
 def _item_text(item: Item, zone: tzinfo) -> str:

@@ -230,3 +230,34 @@ async def test_force_confirms_without_the_post_trade_process_which_follows_later
         assert gained(exchange) == -5_001
         await exchange.restart("posttrade")
         await run(exchange, "records archive flush")
+
+
+@pytest.mark.parametrize("source", ["folders", "archive"])
+@pytest.mark.parametrize("backup", ["before", "after"])
+async def test_a_rehearsal_adds_no_payment_and_hides_nothing(tmp_path, backup, source):
+    keys, flush = WITH_POST_TRADE | {"archive.folder": '"archive"'}, "records archive flush"
+    async with embedded_exchange(tmp_path / "x", keys) as exchange:
+        data = exchange.config.data_dir
+        await run(exchange, f"backup {tmp_path}/before", "risk kill-switch --account ACC2", flush)
+        await exchange.stop()
+        real = shutil.copytree(data, tmp_path / "real")
+        await restore(exchange, tmp_path / "before")
+        await run(exchange, "recovery confirm-restore --yes", "accounts deposit ACC1 777")
+        await run(exchange, "risk kill-switch --account ACC2 --status active", flush)
+        await exchange.stop()
+        shutil.move(data, real / "aside")
+        real.rename(data)
+        await asyncio.sleep(60)
+        for process in exchange.config.processes():
+            exchange.spawn(process.name)
+        await exchange.leading_node()
+        await run(exchange, "recovery confirm-restore --yes", f"backup {tmp_path}/after")
+        await run(exchange, WITHDRAWAL, flush)
+
+        away = tmp_path / "away" if source == "archive" else None
+        await restore(exchange, tmp_path / backup, move_to=away)
+        if backup == "before":
+            assert "as after a rehearsal" in await exchange.refusal(*CONFIRM, "--yes")
+        facts = await exchange.verb(*CONFIRM, "--yes", *["--force"] * (backup == "before"))
+        expected = ["done", "not repeated", "done"] if backup == "before" else ["done"]
+        assert (standings(facts), gained(exchange)) == (expected, -5_000)

@@ -15,7 +15,13 @@ from replicated_exchange.exchange.backups.holdings import answering_nodes
 from replicated_exchange.exchange.commands.nodes import act, ask_one, proposals_in
 from replicated_exchange.exchange.commands.records.events import event_reader
 from replicated_exchange.exchange.config.file import Config
-from replicated_exchange.exchange.lost_events.copies import Loss, Places, copies_of, merged
+from replicated_exchange.exchange.lost_events.copies import (
+    Loss,
+    Places,
+    abandoned,
+    copies_of,
+    merged,
+)
 from replicated_exchange.exchange.lost_events.effects import (
     KINDS,
     Found,
@@ -60,6 +66,7 @@ class Rebooking:
         ]
         self._copies = copies_of(config, self._loss, places._replace(present_nodes=present))
         self._lost = [each for each in merged(self._copies) if each[:2] not in shared]
+        self._abandoned = abandoned(self._copies)
         self._present: list[Found] = []
         self._read, self._has_all = gaps[0].resumed - 1, True
         self._answers: dict[int, str] = {}
@@ -99,10 +106,10 @@ class Rebooking:
         self._read = max(self._read, end.number)
 
     def _compared(self) -> Undone:
-        if items := items_in(self._lost, self._is_lost):
+        if items := items_in(self._lost, self._is_lost, self._abandoned):
             system.run(self._read_present())
             events = sorted([*self._lost, *self._present], key=lambda each: each.event_seq)
-            items = self._with_standings(items_in(events, self._is_lost))
+            items = self._with_standings(items_in(events, self._is_lost, self._abandoned))
         return Undone(_with_reversals(items), self._copies, self._loss)
 
     def _with_standings(self, items: list[Item]) -> list[Item]:
