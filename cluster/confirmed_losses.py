@@ -11,13 +11,22 @@ from collections.abc import Iterable
 from typing import Final, NamedTuple
 
 from replicated_exchange.cluster.codec import REASON_LENGTH
-from replicated_exchange.cluster.gaps import Gap
+from replicated_exchange.cluster.gaps import PER_MS, Gap, clock_ms
 from replicated_exchange.cluster.membership import Membership
 from replicated_exchange.cluster.new_history import is_restored
-from replicated_exchange.cluster.replica import Action
+from replicated_exchange.cluster.replica import ACTIONS_MAX, Action, Replica
 from replicated_exchange.cluster.service import Command
 
 _REASON: Final = re.compile(r"confirm-restore ([0-9]{1,19}) ([0-9]{1,19})(?:: (.*))?", re.DOTALL)
+AUTOMATIC: Final = "automatic promotion"
+"""The start of the reason that such a promotion records."""
+UNHELD: Final = (
+    "events were lost while a node ran an earlier release, so NOTHING WAITS, and a payment can be "
+    "made twice. Halt the market and make no payout, run `exchange cluster upgrade --finish` once "
+    "all nodes are updated, and then `exchange recovery confirm-restore`"
+)
+_UNHELD_MS: Final = 3 * 86_400_000
+"""An older loss may be from before the upgrade, when most needed no confirmation."""
 
 
 class Losses(NamedTuple):
@@ -47,3 +56,19 @@ def losses_of(membership: Membership | None, actions: Iterable[Action]) -> Losse
     confirmed = [(found[0], command) for found, command in named if found]
     kept = [each.kept_event_seq for each in promotions if not is_restored(each.kept_term)]
     return Losses(kept, confirmed)
+
+
+def unheld_loss(replica: Replica, now_ns: int) -> Gap | None:
+    """The latest loss, if it is recent and unconfirmed but was recorded without Service.hold.
+    Earlier programs share the state, so only the gap and the operators' actions show that."""
+    service, actions = replica.service, replica.actions
+    if not (replica.gaps and service.holding_rules_version) or service.is_holding():
+        return None
+    *_, gap = replica.gaps
+    lost_ms = (gap.resumed - replica.gaps.base) // PER_MS
+    if not 0 <= clock_ms(max(now_ns, replica.last_time_ns), 0) - lost_ms < _UNHELD_MS:
+        return None
+    later = [each.reason for each in actions if clock_ms(each.time_ns, 0) >= lost_ms]
+    is_automatic = bool(later) and later[0].startswith(AUTOMATIC)
+    is_confirmed = any(each.startswith(confirming_reason(gap, "")) for each in later)
+    return None if is_automatic or is_confirmed or len(later) == ACTIONS_MAX else gap

@@ -286,6 +286,10 @@ class Service(ABC):
         an operator confirms the gap (cluster/confirmed_losses.py)."""
         return []
 
+    def is_holding(self) -> bool:
+        """Whether a gap of `hold` is unconfirmed."""
+        return False
+
     def has_other_shards(self) -> bool:
         """Whether the numbers beyond those of this shard are in use."""
         return False

@@ -21,7 +21,7 @@ from replicated_exchange.cluster.client_port.claims import last_holders
 from replicated_exchange.cluster.client_port.long_answers import Steps
 from replicated_exchange.cluster.client_port.port import ClientPort
 from replicated_exchange.cluster.codec import safe_repr
-from replicated_exchange.cluster.confirmed_losses import losses_of
+from replicated_exchange.cluster.confirmed_losses import UNHELD, losses_of, unheld_loss
 from replicated_exchange.cluster.core import NodeCore, SitePart
 from replicated_exchange.cluster.directory import Learned, keep_in_background
 from replicated_exchange.cluster.disk_space import DiskSpace
@@ -392,6 +392,7 @@ class Node:
         replica, clock, peers = core.replica, core.clock, raft.network.connected
         mark, keeper, guard = core.hashes.latest, self._keeper, current_guard()
         jump_ns, wait_ns = (0, None) if guard is None else guard.report()
+        unheld = unheld_loss(replica, system.time_ns())
         status = {
             "node_id": self.node_id,
             "journal_bytes": journal.bytes_on_disk,
@@ -412,6 +413,7 @@ class Node:
             "duplicate_commands": replica.duplicate_commands,
             "fenced_frames": replica.fenced_frames,
             "event_gaps": replica.gaps.rows(),
+            **({"unheld_loss": tuple(unheld)} if unheld else {}),
             "state_hash": None if mark is None else mark.state_hash,
             "state_hash_event_seq": None if mark is None else mark.event_seq,
             "state_hash_log_index": None if mark is None else mark.log_index,
@@ -445,6 +447,7 @@ class Node:
             "can_bootstrap": core.can_bootstrap,
             "warnings": [
                 *filter(None, [core.waits_for, self._space.refusal, keeper and keeper.warning]),
+                *([UNHELD] if unheld else ()),
                 *self._holds.warnings,
                 *clock.warnings,
                 *(() if core.site is None else core.site.warnings()),

@@ -10,6 +10,7 @@ from collections.abc import Callable, Generator, Mapping
 from functools import partial
 from typing import Final, Protocol
 
+from replicated_exchange.cluster.confirmed_losses import AUTOMATIC
 from replicated_exchange.cluster.core import NodeCore
 from replicated_exchange.cluster.identity import nodes_text
 from replicated_exchange.cluster.machine import system
@@ -153,7 +154,7 @@ class AutomaticPromotion:
             seal.epoch,
             call_s=core.settings.site_rules.reopening_call_s,
             operator=f"node-{core.node_id}",
-            reason=f"automatic promotion of site {site}, with the consent of the witness",
+            reason=f"{AUTOMATIC} of site {site}, with the consent of the witness",
             pledged_serial=witness.pledge.serial,
             continues_numbers=continues_numbers(logs),
         )

@@ -156,7 +156,7 @@ class ExchangeService(Service):
         int(CommandKind.END_DAY): NewCommand(7, earlier_fields=1),
         int(CommandKind.END_QUARANTINE): NewCommand(7),
         int(CommandKind.BOOK_AGAIN): NewCommand(  # a restored backup has the rules of its release
-            7, is_known=lambda service: bool(service.state.lost_history.gaps)
+            7, is_known=lambda service: service.is_holding()
         ),
     }
     commands = SUBMITTED_COMMANDS
@@ -275,6 +275,9 @@ class ExchangeService(Service):
         halts = loss is not Loss.PROMOTION  # which has its own call: see `reopening_commands`
         start = partial(lost_history.hold, gap=gap, cause=loss.name.lower(), halts=halts)
         return self._machine.perform(start, now_ns)
+
+    def is_holding(self) -> bool:
+        return bool(self.state.lost_history.gaps)
 
     def has_other_shards(self) -> bool:
         return bool(self.state.partitions.peers)

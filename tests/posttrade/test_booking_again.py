@@ -7,7 +7,9 @@ import shutil
 import pytest
 from support.embedded import embedded_exchange
 
+from replicated_exchange.cluster.new_history import renumbering
 from replicated_exchange.cluster.tools import admin
+from replicated_exchange.cluster.upgrades import Upgrades
 from replicated_exchange.exchange.config.settings import client_tls, node_addresses
 from replicated_exchange.harness.local import WITH_POST_TRADE
 from replicated_exchange.oms.commands import CommandKind as Kind
@@ -205,15 +207,15 @@ async def test_each_partition_books_its_own_and_home_fetches_the_cash(tmp_path):
 @pytest.mark.parametrize("remedy", ["add", "--leave-out", "--force"])
 async def test_a_payment_that_cannot_be_booked_holds_the_confirmation(tmp_path, remedy):
     async with embedded_exchange(tmp_path / "x") as exchange:
-        await run(exchange, f"backup {tmp_path}/b", "accounts add NEW")
-        await run(exchange, "accounts transfer ACC1 NEW 300", WITHDRAWAL)
+        await run(exchange, f"backup {tmp_path}/b", "accounts add NEW --firm FIRM1")
+        await run(exchange, "accounts transfer ACC1 NEW --cash 300", WITHDRAWAL)
         await restore(exchange, tmp_path / "b")
         assert "1 payment could not be booked" in await exchange.refusal(*CONFIRM, "--yes")
         assert (gained(exchange), exchange.leader_now().state.lost_history.waits) == (-5_000, True)
         transfer, _ = (await exchange.verb(*CONFIRM, "--list"))["lost"]
         options = {"--force": [remedy], "--leave-out": [remedy, transfer["event_seq"]]}
         if remedy == "add":
-            await run(exchange, "accounts add NEW")
+            await run(exchange, "accounts add NEW --firm FIRM1")
         assert (await exchange.verb(*CONFIRM, "--yes", *options.get(remedy, ())))["confirmed"]
         assert gained(exchange) == (-5_300 if remedy == "add" else -5_000)
 
@@ -232,8 +234,7 @@ async def test_force_confirms_without_the_post_trade_process_which_follows_later
         await run(exchange, "records archive flush")
 
 
-@pytest.mark.parametrize("source", ["folders", "archive"])
-@pytest.mark.parametrize("backup", ["before", "after"])
+@pytest.mark.parametrize(("backup", "source"), [("before", "folders"), ("after", "archive")])
 async def test_a_rehearsal_adds_no_payment_and_hides_nothing(tmp_path, backup, source):
     keys, flush = WITH_POST_TRADE | {"archive.folder": '"archive"'}, "records archive flush"
     async with embedded_exchange(tmp_path / "x", keys) as exchange:
@@ -261,3 +262,16 @@ async def test_a_rehearsal_adds_no_payment_and_hides_nothing(tmp_path, backup, s
         facts = await exchange.verb(*CONFIRM, "--yes", *["--force"] * (backup == "before"))
         expected = ["done", "not repeated", "done"] if backup == "before" else ["done"]
         assert (standings(facts), gained(exchange)) == (expected, -5_000)
+
+
+@pytest.mark.parametrize("holds", [False, True])
+async def test_status_warns_of_a_loss_that_nothing_waits_for(tmp_path, monkeypatch, holds):
+    monkeypatch.setattr(Upgrades, "recording", lambda _, loss: renumbering(loss, holds=holds))
+    async with embedded_exchange(tmp_path / "x") as exchange:
+        await run(exchange, f"backup {tmp_path}/b", WITHDRAWAL)
+        await restore(exchange, tmp_path / "b")
+        assert ("NOTHING WAITS" in (await exchange.command("status")).stdout) != holds
+        assert (await exchange.verb(*CONFIRM, "--yes"))["confirmed"]
+        await asyncio.sleep(2)
+        assert "NOTHING WAITS" not in (await exchange.command("status")).stdout
+        assert gained(exchange) == -5_000

@@ -13,6 +13,7 @@ from typing import Any, Final
 
 import click
 
+from replicated_exchange.cluster.confirmed_losses import UNHELD
 from replicated_exchange.cluster.directory import FILE_NAME as NODES_FILE
 from replicated_exchange.cluster.gaps import Gaps
 from replicated_exchange.cluster.identity import listed
@@ -34,6 +35,7 @@ from replicated_exchange.cluster.sites.losses import (
 from replicated_exchange.cluster.sites.messages import Facts, Look, Question
 from replicated_exchange.cluster.storage.disk import RealDisk
 from replicated_exchange.cluster.storage.segment import JournalError
+from replicated_exchange.cluster.tools import admin
 from replicated_exchange.exchange import streams
 from replicated_exchange.exchange.commands.cluster.site_settings import settings_at
 from replicated_exchange.exchange.commands.nodes import operator_name, reason
@@ -195,16 +197,29 @@ def promote(
         market = f"An auction reopens the market in {request.call_s} s"
         if halt:
             market = "The market is halted: `exchange market auction` and `market resume` reopen it"
-        if result.promotion and is_restored(result.promotion.kept_term):
+        waits = (
+            "Payouts, settlement, liquidations and the router wait for `exchange recovery "
+            "confirm-restore`"
+        )
+        if _is_unheld(config, result.leader_id):
+            waits = f"WARNING: {UNHELD}"
+        elif result.promotion and is_restored(result.promotion.kept_term):
             market = "The market is halted until the confirmation, as after every restore"
         report(
             facts,
             f"site {site} takes orders {leads} ({seconds:.1f} s)",
             f"Events after {kept} are lost; `exchange site lost` lists them at the other site. "
             f"{market}",
-            "Payouts, settlement, liquidations and the router wait for `exchange recovery "
-            "confirm-restore`",
+            waits,
         )
+
+
+def _is_unheld(config: Config, leader_id: int) -> bool:
+    """Whether the leader reports that nothing waits after the promotion."""
+    nodes = Nodes(config)
+    leader = {node: at for node, at in nodes.addresses.items() if node == leader_id}
+    status = system.run(admin.ask_each(leader, "status", _ASK_S, nodes.tls)).get(leader_id)
+    return isinstance(status, dict) and "lost_history" not in status
 
 
 def _warn_of_records(config: Config) -> list[str]:

@@ -221,10 +221,13 @@ class _Turn:
         from replicated_exchange.exchange.commands.recovery.book_again import Rebooking
 
         self.config = config
-        held = ask_one(config, catalog.STATUS).get("lost_history", {})
+        status = ask_one(config, catalog.STATUS)
+        held = status.get("lost_history", {})
         losses = system.run(event_reader(config, None).gaps())
         self._latest = [gap for gap in losses if gap.kept or not config.partition][-1:]
         self.gaps = {Gap(*each) for each in held.get("unconfirmed", ())}
+        if unheld := status.get("unheld_loss"):
+            self.gaps.add(Gap(*unheld))
         listed = sorted(self.gaps) or self._latest
         cause = held.get("cause", "")
         self.rebooking = Rebooking(config, listed, places, cause) if listed else None

@@ -94,7 +94,8 @@ async def test_a_site_waits_while_the_other_lives_and_after_the_waiting_has_ende
         await asyncio.sleep(LONG_ENOUGH_S)
         await west.until_it_says("the waiting is suspended")
         assert not await west.takes_orders()
-        assert "LOST" in await west.run("site", "promote", "--yes")
+        said = await west.run("site", "promote", "--yes")
+        assert ("LOST" in said, "the router wait for" in said) == (True, True)
         assert "confirm-restore" in await west.run("accounts", "withdraw", "ACC1", 1, code=1)
 
 
