@@ -37,8 +37,8 @@ def test_old_pages_are_dropped_until_the_takeover(tmp_path, monkeypatch):
     older, _ = grow(), grow()
     assert [call.args[1:3] for call in drops.mock_calls] == [(0, write_behind._whole_pages(older))]
 
-    entry = Mock(settings=Mock(gateway_id="fix-1"))
-    LogRecorder(entry, {store.path: store}).open_store("A", store.path)
+    entry = Mock(settings=Mock(gateway_id="fix-1", data_dir=tmp_path))
+    LogRecorder(entry, {store.path: store}, None).open_store("A", store.path)
     grow()
     assert drops.call_count == 1
     assert store.read_frames(1, store.next_out - 1) == FRAME * 3 * FRAMES_PER_ROUND
