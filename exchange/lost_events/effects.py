@@ -13,6 +13,7 @@ from typing import Any, Final, NamedTuple
 from replicated_exchange.cluster.gaps import SHARD_NUMBERS
 from replicated_exchange.matching.types import BUY
 from replicated_exchange.oms.accounts.corporate_action_entitlements import ActionKind
+from replicated_exchange.oms.accounts.limits import Status
 from replicated_exchange.oms.commands import Command, CommandKind, as_tuples
 from replicated_exchange.oms.events import (
     AccountBooked,
@@ -27,7 +28,11 @@ from replicated_exchange.oms.events.kyc import NO_ACCOUNT, KycState
 from replicated_exchange.oms.events.table import decode
 from replicated_exchange.oms.events.tasks import TaskStage
 from replicated_exchange.oms.handlers.bookings import transfer_note
+from replicated_exchange.oms.handlers.signup import CUSTOMER_NAME
+from replicated_exchange.oms.operators.accounts import type_text
+from replicated_exchange.oms.operators.lost_cancels import LostCancel
 from replicated_exchange.oms.operators.lost_payments import (
+    FIRST_DEPOSIT,
     REASONS,
     LostPayment,
     Standing,
@@ -35,7 +40,9 @@ from replicated_exchange.oms.operators.lost_payments import (
     transfer_in,
 )
 from replicated_exchange.oms.operators.table import command_text
+from replicated_exchange.oms.price import format_exactly
 from replicated_exchange.oms.state.kyc import FINAL_STATES
+from replicated_exchange.oms.state.signups import BLOCK_NOTE
 from replicated_exchange.oms.trading.competition import START_NOTE
 from replicated_exchange.oms.trading.payments import reference_in
 
@@ -46,6 +53,7 @@ KINDS: Final = frozenset(
         ORDER_ROUTED ORDER_EXECUTED_AWAY EXECUTION_BUSTED
         OPERATOR_ACTED COMMAND_REFUSED CHANGE_PROPOSED CHANGE_ENDED TASK_PROGRESSED
         TRADING_ACTION KYC_STATE_SET KYC_FINDING_REPORTED
+        ACCOUNTS_DEFINED PAYOUTS_BLOCKED STATUS_SET
     """.split()  # noqa: SIM905
 )
 _HALTS: Final = TradingState.HALTED, TradingState.EMERGENCY_CLOSED
@@ -57,16 +65,30 @@ _ABANDONED: Final = (
 _IS_EQUAL: Final = (
     "is equal, and is taken for its repetition: if it is another payment, book this one by hand"
 )
+_NO_SECRET: Final = (
+    "the user has lost this login or key, and may be unable to cancel orders: give the command "
+    "again, or cancel them with `exchange risk kill-switch`"
+)
+_GRANTS: Final = frozenset(
+    {
+        CommandKind.ADD_USER,
+        CommandKind.ADD_USER_KEY,
+        CommandKind.SET_PASSWORD,
+        CommandKind.LINK_USER,
+    }
+)
 
 
 class Subject(StrEnum):
     """In the order of the list."""
 
+    ACCOUNT = "account"
     PAYMENT = "payment"
     FILL = "fill at a venue"
     STOP = "kill switch or halt"
     REVOCATION = "revocation"
     KYC = "KYC"
+    ACCESS = "login or key"
 
 
 class Found(NamedTuple):
@@ -79,7 +101,7 @@ class Found(NamedTuple):
 
 
 class Item(NamedTuple):
-    """Something that was undone. Its `payment` or its `command` repeats it."""
+    """Something that was undone. Its `payment`, its `cancel` or its `command` repeats it."""
 
     event_seq: int
     time_ns: int
@@ -89,6 +111,11 @@ class Item(NamedTuple):
     payment: LostPayment | None = None
     command: Command = ()
     standing: str = Standing.OPEN
+    cancel: LostCancel | None = None
+
+    @property
+    def new_account(self) -> str:
+        return str(self.command[2][0][0]) if self.subject == Subject.ACCOUNT else ""
 
     @property
     def is_open(self) -> bool:
@@ -108,8 +135,10 @@ class Item(NamedTuple):
 def matters(event: Event) -> bool:
     """For an event of KINDS. A dividend has a booking for each holder, which nobody must keep."""
     if event[0] != EventKind.ACCOUNT_BOOKED:
-        return True
+        return event[0] != EventKind.STATUS_SET or not event[1]
     booked = AccountBooked(*event)
+    if booked.reason == BookingReason.OPENING_CASH:
+        return True
     return booked.reason in REASONS and not booked.note.startswith(START_NOTE)
 
 
@@ -128,7 +157,21 @@ def _items_of(events: Sequence[Found], is_lost: Callable[[int], object]) -> list
     payments = _Payments(is_lost)
     for each in events:
         payments.take(each)
-    return [*payments.items.values(), *_controls(events, is_lost)]
+    commands = [*_carried_out(events, is_lost)]
+    items = [
+        *_accounts(events, is_lost),
+        *payments.items.values(),
+        *_controls(events, commands, is_lost),
+        *_cancels(events, is_lost),
+        *_grants(commands, is_lost),
+    ]
+    unneeded = _given_away(events, commands) - {
+        name
+        for each in items
+        if each.payment and not each.payment.is_first_deposit
+        for name in (each.payment.account, each.payment.target)
+    }
+    return [each for each in items if _opened_by(each) not in unneeded]
 
 
 def with_repetitions(items: Iterable[Item], present: Iterable[Found]) -> Iterator[Item]:
@@ -140,8 +183,14 @@ def with_repetitions(items: Iterable[Item], present: Iterable[Found]) -> Iterato
             payments.take(each)
     references = {each.payment.reference for each in items if each.payment} - {""}
     new: dict[Any, list[LostPayment]] = {}
+    with_first = {
+        one.payment.account for one in items if one.payment and one.payment.is_first_deposit
+    }
+    opened: dict[str, LostPayment] = {}
     for payment in (each.payment for each in payments.items.values()):
-        if payment and not (payment.is_fill or payment.reverses):
+        if payment and payment.is_first_deposit and payment.account in with_first:
+            opened[payment.account] = payment
+        elif payment and not (payment.is_fill or payment.reverses):
             new.setdefault(payment.movement, []).append(payment)
     for item in items:
         lost, standing = item.payment, item.standing
@@ -152,12 +201,21 @@ def with_repetitions(items: Iterable[Item], present: Iterable[Found]) -> Iterato
                 for each in equal
                 if not each.reference or not (lost.reference or each.reference in references)
             )
-            if lost.reference and any(each.reference == lost.reference for each in equal):
+            if lost.is_first_deposit and (again := opened.get(lost.account)):
+                standing = Standing.DONE if again.amount == lost.amount else _other_cash(again)
+            elif lost.reference and any(each.reference == lost.reference for each in equal):
                 standing = Standing.DONE
             elif standing == Standing.OPEN and (same := next(possible, None)):
                 equal.remove(same)
                 standing = f"booking {same.number} {_IS_EQUAL}"
         yield item._replace(standing=standing)
+
+
+def _other_cash(again: LostPayment) -> str:
+    return (
+        f"{again.account} was added again with {format_exactly(again.amount)}: leave this event "
+        "out, and book by hand what its cash then lacks"
+    )
 
 
 class _Payments:
@@ -173,6 +231,8 @@ class _Payments:
         """The history and the number of each payment with a reference, and of each reversal."""
         self._transfers: dict[str, tuple[str, str]] = {}
         """The reference and the note of each command, by the note of its booking."""
+        self._first_deposits: dict[str, int] = {}
+        """The event of the latest one, by account."""
         self._children: set[int] = set()
         self._converted: set[str] = set()
         self._previous: AccountBooked | None = None
@@ -222,7 +282,12 @@ class _Payments:
         note, event_seq, number = origin_in(booked.note) or (booked.note, found[0], booked.number)
         moved = booked.amount, booked.symbol, booked.quantity, booked.cost
         lost = LostPayment(event_seq, number, booked.reason, booked.account, *moved)
-        if booked.reason == BookingReason.REVERSAL:
+        if booked.reason == BookingReason.OPENING_CASH or note == FIRST_DEPOSIT != booked.note:
+            if not booked.amount or event_seq > SHARD_NUMBERS:
+                return
+            reason = BookingReason.DEPOSIT if booked.amount > 0 else BookingReason.WITHDRAWAL
+            lost = lost._replace(reason=int(reason), note=FIRST_DEPOSIT)
+        elif booked.reason == BookingReason.REVERSAL:
             reverses = self._first_numbers.get(booked.reference, booked.reference)
             lost = lost._replace(reverses=reverses)
         elif booked.reason == BookingReason.TRANSFER:
@@ -234,12 +299,17 @@ class _Payments:
         else:
             lost = lost._replace(reference=note)
         history = self._history
-        if name := lost.reference or lost.reverses:
+        if name := lost.reference or lost.reverses or FIRST_DEPOSIT * lost.is_first_deposit:
             history, number = self._named.setdefault((name, lost.movement), (history, number))
         is_new = history == self._history
         self._first_numbers[booked.number] = lost.number if is_new else number
         if is_new and self._is_lost(event_seq):
             self._add(found, lost)
+            if lost.is_first_deposit:
+                earlier = self._first_deposits.get(lost.account, event_seq)
+                self._first_deposits[lost.account] = event_seq
+                if earlier != event_seq:
+                    self.items[earlier] = self.items[earlier]._replace(standing=_other_cash(lost))
 
     def _take_fill(self, found: Found, fill: OrderExecutedAway) -> None:
         shares = fill.last_qty if fill.side == BUY else -fill.last_qty
@@ -270,14 +340,106 @@ def _item(found: Found, subject: Subject, text: str, **more: Any) -> Item:
     return Item(found.event_seq, found.time_ns, subject, text, found.is_certain, **more)
 
 
+# --- accounts and users ---------------------------------------------------------------------------
+
+
+def opened_account(found: Found) -> str:
+    """The account whose first booking this is, or "". Further partitions get theirs from home."""
+    if found.event[0] != EventKind.ACCOUNT_BOOKED or found.event_seq > SHARD_NUMBERS:
+        return ""
+    booked = AccountBooked(*found.event)
+    return booked.account if booked.reason == BookingReason.OPENING_CASH else ""
+
+
+def _accounts(events: Iterable[Found], is_lost: Callable[[int], object]) -> Iterator[Item]:
+    """The lost accounts with their last terms, and without cash. Each has the event of its first
+    deposit, so both are left out together."""
+    terms: dict[str, tuple[int, Sequence[Any]]] = {}
+    opened: dict[str, Found] = {}
+    for found in (each for each in events if is_lost(each.event_seq)):
+        if found.event[0] == EventKind.ACCOUNTS_DEFINED:
+            terms |= {row[0]: (found.time_ns, row) for row in found.event[2]}
+        elif (name := opened_account(found)) in terms and terms[name][0] == found.time_ns:
+            opened.setdefault(name, found)
+    for name, found in opened.items():
+        _, firm, kind, *limits = terms[name][1]
+        tables = (), ((name, firm, *limits),), (), ((name, kind, 0),)
+        text = f"accounts add {name} --firm {firm} --type {type_text(kind)}"
+        command = int(CommandKind.ADD_REFERENCE_DATA), *tables
+        yield _item(found, Subject.ACCOUNT, text, command=command)
+
+
+def _given_away(events: Iterable[Found], commands: Iterable[tuple[Found, Command]]) -> set[str]:
+    """The accounts of sign-ups and teams. No bank has paid their first cash, and their owners start
+    again, so only another payment makes them necessary."""
+    given = {(found.time_ns, *command[:1]) for found, command in commands}
+    return {
+        name
+        for found in events
+        if (name := opened_account(found))
+        and (found.time_ns, CommandKind.ADD_REFERENCE_DATA) not in given
+        and (CUSTOMER_NAME.fullmatch(name) or (found.time_ns, CommandKind.ADD_TEAMS) in given)
+    }
+
+
+def _opened_by(item: Item) -> str:
+    """The account to whose opening the item belongs, or ""."""
+    if item.payment and item.payment.is_first_deposit:
+        return item.payment.account
+    is_block = item.command[:1] == (CommandKind.BLOCK_PAYOUTS,) and item.command[3] == BLOCK_NOTE
+    return str(item.command[1]) if is_block else item.new_account
+
+
+def _grants(
+    commands: Iterable[tuple[Found, Command]], is_lost: Callable[[int], object]
+) -> Iterable[Item]:
+    """The lost users, keys and passwords. The records of their commands have no secrets."""
+    items: dict[Command, Item] = {}
+    for found, command in (each for each in commands if each[1]):
+        if command[0] == CommandKind.REVOKE_USER and is_lost(found.event_seq):
+            for kind in _GRANTS:
+                items.pop((kind, command[1]), None)
+        elif command[0] in _GRANTS and is_lost(found.event_seq):
+            text = command_text(command)
+            items[command[:2]] = _item(found, Subject.ACCESS, text, standing=_NO_SECRET)
+        elif command[0] in _GRANTS and command[:2] in items:
+            items[command[:2]] = items[command[:2]]._replace(standing=Standing.DONE)
+    return items.values()
+
+
 # --- kill switches, halts, revocations and KYC states ---------------------------------------------
 
 
-def _controls(events: Sequence[Found], is_lost: Callable[[int], object]) -> Iterable[Item]:
+def _cancels(events: Iterable[Found], is_lost: Callable[[int], object]) -> Iterator[Item]:
+    """The last lost halt of each party that was lifted again. Its cancels were final."""
+    halts: dict[Event, Found] = {}
+    lifted: dict[Event, Found] = {}
+    last_orders: dict[int, int] = {}
+    for found in events:
+        event = decode(found.event)
+        if event.kind == EventKind.EXCHANGE_RESTORED and not is_lost(found.event_seq):
+            last_orders[found.event_seq] = event.last_order_id
+        elif event.kind == EventKind.STATUS_SET:
+            party = event.scope, event.name, event.symbol
+            if event.status != Status.HALTED and party in halts:
+                lifted[party] = halts.pop(party)
+            elif event.status == Status.HALTED and is_lost(found.event_seq):
+                halts[party] = found
+    for (scope, name, symbol), found in lifted.items():
+        through = next((last for n, last in last_orders.items() if n > found.event_seq), 0)
+        cancel = LostCancel(found.event_seq, scope, name, symbol, through)
+        yield _item(found, Subject.STOP, cancel.describe(), cancel=cancel)
+
+
+def _controls(
+    events: Sequence[Found],
+    commands: Iterable[tuple[Found, Command]],
+    is_lost: Callable[[int], object],
+) -> Iterable[Item]:
     """The restrictions that were in force at the end. A later decision about the same thing in the
     present history stands, whether it repeats the restriction or ends it."""
     items: dict[tuple[Any, ...], Item] = {}
-    decisions = [*_carried_out(events, is_lost), *_without_operator(events, is_lost)]
+    decisions = [*commands, *_without_operator(events, is_lost)]
     for found, command in sorted(decisions, key=lambda each: each[0].event_seq):
         key, symbol, subject = _meaning(command)
         if not key or (found.event_seq > SHARD_NUMBERS and not symbol):
@@ -355,6 +517,9 @@ def _without_operator(
             is_kyc = event.kyc_state in FINAL_STATES or not is_routine
         elif event.kind == EventKind.KYC_FINDING_REPORTED:
             is_kyc = event.state_before == NO_ACCOUNT
+        elif event.kind == EventKind.PAYOUTS_BLOCKED and event.note == BLOCK_NOTE:
+            block = event.account, event.is_blocked, event.note
+            yield found, (int(CommandKind.BLOCK_PAYOUTS), *block)
         elif event.kind == EventKind.TRADING_ACTION:
             follows_home = found.event_seq > SHARD_NUMBERS
             if (

@@ -34,8 +34,8 @@ class ReverseBooking(NamedTuple):
 class BookAgain(NamedTuple):
     """Operator command: book the `payments` that a restore, a rescue or a promotion has lost, each
     once and whatever the account can afford. They are rows of LostPayment
-    (oms/operators/lost_payments.py). The lost events in `left_out` are never repeated. Answered by
-    AccountBooked or CommandRefused."""
+    (oms/operators/lost_payments.py). The lost events in `left_out` are never repeated. It may end
+    with `cancels`, which are rows of LostCancel. Answered by AccountBooked or CommandRefused."""
 
     kind: int
     payments: tuple[tuple[int, int, int, str, int, str, int, int, str, int, str, str], ...]

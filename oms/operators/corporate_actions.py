@@ -129,7 +129,7 @@ def _names_shares_of(waiting: Command, symbol: str) -> bool:
     match waiting:
         case CommandKind.ADJUST_POSITIONS, rows, *_:
             return any(row[1] == symbol for row in rows)
-        case CommandKind.BOOK_AGAIN, rows, _:
+        case CommandKind.BOOK_AGAIN, rows, *_:
             return any(LostPayment(*row).symbol == symbol for row in rows)
         case (
             (CommandKind.BUY_IN | CommandKind.SELL_OUT | CommandKind.LOCATE_SHARES, _, named, *_)

@@ -12,6 +12,7 @@ from collections.abc import Iterator, Sequence
 from enum import StrEnum
 from typing import Any, Final, NamedTuple
 
+from replicated_exchange.oms.accounts.limits import Scope
 from replicated_exchange.oms.audience import Audience
 from replicated_exchange.oms.commands import Command, CommandKind
 from replicated_exchange.oms.events import BookingReason, Event
@@ -25,6 +26,11 @@ from replicated_exchange.oms.handlers.accounts import (
 from replicated_exchange.oms.handlers.bookings import check_reversal, reverse_booking, transfer_note
 from replicated_exchange.oms.operators.clearing import is_correction_of, movement_text
 from replicated_exchange.oms.operators.declaration import OperatorCommand
+from replicated_exchange.oms.operators.lost_cancels import (
+    LostCancel,
+    cancel_again,
+    sessions_with_orders,
+)
 from replicated_exchange.oms.operators.settings import table_text
 from replicated_exchange.oms.price import format_exactly
 from replicated_exchange.oms.state.exchange_state import ExchangeState
@@ -44,6 +50,10 @@ REASONS: Final[dict[int, str]] = {
     BookingReason.CORRECTION: "correction",
 }
 """The bookings that stand for something outside the exchange."""
+FIRST_DEPOSIT: Final = "first deposit"
+"""The note of the payment that stands for the opening cash of an account."""
+NO_ORDERS: Final = "no orders"
+"""The standing of a lost cancel that the backup gives nothing to do."""
 _OF_CASH: Final = BookingReason.DEPOSIT, BookingReason.WITHDRAWAL
 _OF_SHARES: Final = BookingReason.SHARES_IN, BookingReason.SHARES_OUT
 _LONGEST_NOTE: Final = 200
@@ -82,6 +92,10 @@ class LostPayment(NamedTuple):
         return not self.number
 
     @property
+    def is_first_deposit(self) -> bool:
+        return self.reason in _OF_CASH and self.note == FIRST_DEPOSIT
+
+    @property
     def movement(self) -> tuple[str, str, int, str, int]:
         """Equal for a payment and its repetition."""
         return self.account, self.target, self.amount, self.symbol, self.quantity
@@ -91,6 +105,7 @@ class LostPayment(NamedTuple):
         if self.is_fill:
             return f"{self.note}: {text} for {format_exactly(abs(self.amount))}"
         what = REASONS[self.reason] + f" of booking {self.reverses}" * bool(self.reverses)
+        what = FIRST_DEPOSIT if self.is_first_deposit else what
         text += f" to {self.target}" * bool(self.target)
         return f"{what}: {text}" + f", reference {self.reference!r}" * bool(self.reference)
 
@@ -109,6 +124,11 @@ class LostPayment(NamedTuple):
 
 
 _SHAPE: Final = [*map(type, LostPayment(0, 0, 0, "", 0))]
+_CANCEL_SHAPE: Final = [*map(type, LostCancel(0, 0, "", "", 0))]
+
+
+def no_account(name: str) -> str:
+    return f"there is no account {name}: add it, and repeat this command"
 
 
 def origin_in(note: str) -> tuple[str, int, int] | None:
@@ -192,7 +212,7 @@ def _is_due(state: ExchangeState, lost: LostPayment) -> bool:
         )
     for name, sign in _halves(lost):
         if name not in ledger.accounts:
-            raise RefusedError(f"there is no account {name}: add it, and repeat this command")
+            raise RefusedError(no_account(name))
         for asset, amount in (("", lost.amount), (lost.symbol, lost.quantity)):
             mark = find("instrument", asset, ledger.securities).mark if asset else 0
             is_large = max(abs(amount) * mark, abs(lost.cost)) > HIGHEST_TRANSFER
@@ -214,13 +234,30 @@ def standing_of(state: ExchangeState, lost: LostPayment) -> str:
         return str(problem)
 
 
+def _cancel_standing(state: ExchangeState, lost: LostCancel) -> str:
+    if _booked_key(0, lost.event_seq) in state.payments.references:
+        return Standing.DONE.value
+    if _left_out_key(lost.event_seq) in state.payments.references:
+        return Standing.LEFT_OUT.value
+    return Standing.OPEN.value if any(sessions_with_orders(state, lost)) else NO_ORDERS
+
+
+def _rows_in(cells: Sequence[Any], shape: list[Any], what: str) -> Iterator[Sequence[Any]]:
+    width = len(shape)
+    if [*map(type, cells)] != shape * min(len(cells) // width, ROWS_MAX):
+        raise ValueError(f"the values must be those of up to {ROWS_MAX} lost {what}")
+    return (cells[first : first + width] for first in range(0, len(cells), width))
+
+
 def standings(state: ExchangeState, *cells: Any) -> Sequence[str]:
     """The answer to a query with the fields of each LostPayment in turn."""
-    width = len(_SHAPE)
-    if [*map(type, cells)] != _SHAPE * min(len(cells) // width, ROWS_MAX):
-        raise ValueError(f"the values must be those of up to {ROWS_MAX} lost payments")
-    rows = (cells[first : first + width] for first in range(0, len(cells), width))
-    return [standing_of(state, LostPayment(*row)) for row in rows]
+    return [standing_of(state, LostPayment(*row)) for row in _rows_in(cells, _SHAPE, "payments")]
+
+
+def cancel_standings(state: ExchangeState, *cells: Any) -> Sequence[str]:
+    """The same for each LostCancel."""
+    rows = _rows_in(cells, _CANCEL_SHAPE, "cancels")
+    return [_cancel_standing(state, LostCancel(*row)) for row in rows]
 
 
 def left_out_among(state: ExchangeState, *events: int) -> Sequence[int]:
@@ -229,18 +266,29 @@ def left_out_among(state: ExchangeState, *events: int) -> Sequence[int]:
     return [each for each in events if _left_out_key(each) in state.payments.references]
 
 
+def _cancels_in(command: Command) -> list[LostCancel]:
+    return [LostCancel(*row) for table in command[3:] for row in table]
+
+
 def _check(state: ExchangeState, command: Command) -> None:
-    _, rows, left_out = command
-    if not 0 < max(len(rows), len(left_out)) <= ROWS_MAX:
+    if not state.restores.restored_s:
+        raise RefusedError("no events were ever lost here: book a payment with `exchange accounts`")
+    if any(each.scope not in tuple(Scope) for each in _cancels_in(command)):
+        raise RefusedError("a cancel is for everybody, a firm, an account or a session")
+    if not 0 < max(map(len, command[1:])) <= ROWS_MAX:
         raise RefusedError(f"one command books or leaves out 1 to {ROWS_MAX} lost events")
 
 
 def _book_again(state: ExchangeState, command: Command) -> list[Event]:
     """A row that is not open is skipped, so that it does not keep the others from their turn."""
-    _, rows, left_out = command
+    _, rows, left_out, *_ = command
     events: list[Event] = []
     for event_seq in left_out:
         state.payments.keep_reference(_left_out_key(event_seq), b"", 0)
+    for cancel in _cancels_in(command):
+        if _cancel_standing(state, cancel) == Standing.OPEN:
+            events += cancel_again(state, cancel)
+            state.payments.keep_reference(_booked_key(0, cancel.event_seq), b"", 0)
     for lost in map(LostPayment._make, rows):
         if standing_of(state, lost) == Standing.OPEN:
             first = state.bookings.last_number + 1
@@ -291,6 +339,8 @@ def _row_text(*row: Any) -> str:
 def _rows(state: ExchangeState, command: Command) -> Iterator[str]:
     yield from (_row_text(*row) for row in command[1])
     yield from (f"lost event {each} is left out" for each in command[2])
+    cancels = (each for each in _cancels_in(command) if each.scope in tuple(Scope))
+    yield from (f"lost event {each.event_seq}, {each.describe()}" for each in cancels)
 
 
 def _repeats(done: Command, waiting: Command) -> bool:
@@ -310,7 +360,7 @@ COMMANDS: Final = (
     OperatorCommand(
         kind=CommandKind.BOOK_AGAIN,
         handler=_book_again,
-        text=lambda rows, left_out: table_text("recovery confirm-restore", rows, _row_text),
+        text=lambda rows, *others: table_text("recovery confirm-restore", rows, _row_text),
         alone=False,
         audience=Audience.STAFF,  # an event that is left out may be a KYC finding
         check=_check,

@@ -151,6 +151,7 @@ OPERATOR_QUERIES: Final[dict[str, Callable[..., Any]]] = dict(
         catalog.PAYMENT.answered_by(payment_facts),
         catalog.PAYMENT_LIMIT.answered_by(lambda state: state.payments.limit),
         catalog.LOST_PAYMENTS.answered_by(lost_payments.standings),
+        catalog.LOST_CANCELS.answered_by(lost_payments.cancel_standings),
         catalog.LEFT_OUT.answered_by(lost_payments.left_out_among),
         catalog.INSTRUMENTS.answered_by(instruments_page),
         catalog.IDENTIFIERS.answered_by(identifiers_page),

@@ -118,11 +118,14 @@ def cancel_for_everybody(
     return start_cancel(state, reason, is_for_all=True, symbol=symbol, answer=answer, **choice)
 
 
-def queue_halts(state: ExchangeState, sessions: list[str], symbol: str) -> None:
+def queue_halts(state: ExchangeState, sessions: list[str], symbol: str, through: int = 0) -> None:
     """Keep the open orders of these sessions in an instrument ("": all) from trading, and queue
-    their cancels. `continue_cancels` must follow."""
+    their cancels. The orders after `through`, if given, stay. `continue_cancels` must follow."""
     for name in reversed(sessions):
         cancel = _new_cancel(state, CancelReason.HALTED_BY_STATUS, session=name, symbol=symbol)
+        if through:
+            replaced = state.cancels.waiting.in_lane(*cancel.lane)
+            cancel = cancel._replace(through=max([through, *(each.through for each in replaced)]))
         state.cancels.waiting.put_first(cancel)
         state.waiting.end_reservations(cancel.lane)
         if cancel.has_lane:

@@ -300,6 +300,7 @@ MAY_ASK: Final = {
     "dividends": {"operator", "page"},
     "payment": {"operator", "page"},
     "lost_payments": {"operator", "page"},
+    "lost_cancels": {"operator", "page"},
     "left_out": {"operator", "page"},
     "payment_limit": {"operator", "page"},
     "instruments": {"operator", "page"},

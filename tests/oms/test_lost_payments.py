@@ -21,6 +21,7 @@ from replicated_exchange.oms.events.kyc import KycState
 from replicated_exchange.oms.events.table import EVENT_TYPES
 from replicated_exchange.oms.events.users import TO_WEB_GATEWAYS
 from replicated_exchange.oms.operators.lost_payments import LostPayment, standing_of
+from replicated_exchange.oms.state.signups import BLOCK_NOTE
 from replicated_exchange.oms.trading.payments import NOTHING_NEW, payment_facts
 
 APART = 10_000
@@ -34,7 +35,8 @@ class History(Operators):
         super().__init__(approvals, **options)
         self.last = self.state.bookings.last_number = number * APART
         self.found = []
-        self.note(event("EXCHANGE_RESTORED"))
+        self.state.restores.restored_s = number
+        self.note(event("EXCHANGE_RESTORED", last_order_id=2))
 
     def note(self, *events):
         for each in events:
@@ -58,7 +60,9 @@ class History(Operators):
         return list(with_repetitions(items, self.found))
 
     def command_for(self, *lost):
-        rows = tuple(tuple(each.payment) for each in self.items(*lost) if each.is_open)
+        rows = tuple(
+            tuple(each.payment) for each in self.items(*lost) if each.is_open and each.payment
+        )
         return Kind.BOOK_AGAIN, rows, ()
 
     def book_again(self, *lost):
@@ -253,10 +257,11 @@ def test_only_restrictions_that_held_at_the_end_are_listed_and_later_decisions_s
     lost.give((Kind.SET_TRADING_STATE, "AAPL", int(TradingState.HALTED), "T1"))
     assert [(each.text, each.is_open) for each in now.items(lost)] == [
         ("kill-switch --account LONG --status halted", True),
+        ("cancel of the orders of account SHORT, by a halt that was lifted again", True),
         ("market halt AAPL", True),
     ]
     now.give(status("LONG", Status.ACTIVE))
-    assert [each.is_open for each in now.items(lost)] == [False, True]
+    assert [each.is_open for each in now.items(lost) if each.command] == [False, True]
 
 
 def test_only_an_operator_ends_a_lost_finding_of_the_kyc_provider():
@@ -268,3 +273,64 @@ def test_only_an_operator_ends_a_lost_finding_of_the_kyc_provider():
     (item,) = now.items(lost)
     assert (item.text, item.is_open) == ("kyc set LONG aml-review", True)
     assert not now.give(item.command).items(lost)[0].is_open
+
+
+def test_an_exchange_that_has_lost_nothing_books_nothing_again():
+    command = History(2).command_for(History(1).give(cash(-7)))
+    assert "no events were ever lost" in Operators(1).act("ann", *command).problem
+    assert History(2).give(command).balances()[0][0] == MILLION - 7
+
+
+def account(amount, name="NEW"):
+    return Kind.ADD_REFERENCE_DATA, (), ((name, "F", 5, 10**9),), (), ((name, 2, amount),)
+
+
+@pytest.mark.parametrize("by_hand", [0, 900])
+def test_a_first_deposit_is_booked_once(by_hand):
+    lost = History(1).give(account(900), (Kind.ADJUST_CASH, "NEW", 900))
+    assert History(2).items(lost)[0].command == account(0)
+    second = History(2).give(account(by_hand)).book_again(lost).book_again(lost)
+    assert second.balances() == lost.balances()
+    for copies in ([lost, second], [second]):
+        for amount in (0, 900):
+            assert (
+                History(3).give(account(amount)).book_again(*copies).balances() == lost.balances()
+            )
+
+
+def test_an_account_that_was_added_again_with_other_cash_needs_a_decision():
+    lost, second = History(1).give(account(900)), History(2).give(account(500))
+    assert second.items(lost)[1].is_unbooked
+    assert [each.is_unbooked for each in History(3).items(lost, second)] == [False, True, False]
+
+
+def test_the_account_of_a_sign_up_returns_only_for_a_payment_and_with_its_block():
+    lost, name = History(1), "C123456789"
+    lost.do(*account(900, name))
+    lost.do(Kind.BLOCK_PAYOUTS, name, True, BLOCK_NOTE)
+    assert History(2).items(lost) == []
+    *others, block = History(2).items(lost.give((Kind.ADJUST_CASH, name, 5)))
+    assert (len(others), block.command[:3]) == (3, (Kind.BLOCK_PAYOUTS, name, True))
+    assert len(History(2).items(History(1).give(account(900, name)))) == 2
+
+
+@pytest.mark.parametrize("rules", [5, 6, 7])
+@pytest.mark.parametrize(
+    "switch",
+    [
+        (Kind.SET_STATUS, int(Scope.ACCOUNT), "LONG", ""),
+        (Kind.SET_STATUS_AS_FIRM, int(Scope.FIRM), "FIRM1", "AAPL"),
+    ],
+)
+def test_a_lifted_kill_switch_cancels_only_its_orders_of_the_backup(switch, rules):
+    lost = History(1).give((*switch, int(Status.HALTED)), (*switch, int(Status.ACTIVE)))
+    now = History(2, rules=rules).give((Kind.SET_TRADING_STATE, "", int(TradingState.TRADING), ""))
+    for number, session in enumerate("LSL"):
+        now.do(Kind.ENTER_ORDER, session, 0, "", f"O{number}", "AAPL", 1, 2, 0, 1, 100_0000)
+    (item,) = now.items(lost)
+    wrong = [
+        item.cancel._replace(**each) for each in ({"symbol": "X"}, {"through": -1}, {"name": "X"})
+    ]
+    now.give((Kind.BOOK_AGAIN, (), (), tuple(map(tuple, [*wrong, item.cancel]))))
+    assert [list(now.state.sessions[each].open_orders) for each in "LS"] == [[3], [2]]
+    assert now.act("ann", Kind.BOOK_AGAIN, (), (), ((1, 99, "", "", 2),)).outcome == "refused"

@@ -193,7 +193,8 @@ async def test_a_released_partition_with_empty_disks_continues_with_new_numbers(
         assert all(each.runs for name, each in own.running.items())
 
 
-async def test_an_account_that_a_restore_of_home_has_lost_is_added_again(tmp_path):
+@pytest.mark.parametrize("by_hand", [True, False])
+async def test_an_account_that_a_restore_of_home_has_lost_is_added_again(tmp_path, by_hand):
     backup, only = tmp_path / "backup", ("--partition", 0, "--yes")
     add = "accounts", "add", "NEW", "--firm", "FIRM1"
     async with embedded_exchange(tmp_path / "x", partitions=2) as exchange:
@@ -204,7 +205,7 @@ async def test_an_account_that_a_restore_of_home_has_lost_is_added_again(tmp_pat
         await exchange.verb("restore", backup, *only)
         await start(exchange, 0)
         assert "add it again" in (await exchange.command("partitions", "check")).stdout
-        await exchange.verb(*add)
+        await exchange.verb(*(add if by_hand else ("recovery", "confirm-restore", *only)))
         await exchange.verb("partitions", "check")
 
 

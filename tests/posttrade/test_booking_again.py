@@ -210,14 +210,67 @@ async def test_a_payment_that_cannot_be_booked_holds_the_confirmation(tmp_path, 
         await run(exchange, f"backup {tmp_path}/b", "accounts add NEW --firm FIRM1")
         await run(exchange, "accounts transfer ACC1 NEW --cash 300", WITHDRAWAL)
         await restore(exchange, tmp_path / "b")
-        assert "1 payment could not be booked" in await exchange.refusal(*CONFIRM, "--yes")
+        account, transfer, _ = (await exchange.verb(*CONFIRM, "--list"))["lost"]
+        refusal = await exchange.refusal(*CONFIRM, "--yes", "--leave-out", account["event_seq"])
+        assert "1 payment could not be booked" in refusal
         assert (gained(exchange), exchange.leader_now().state.lost_history.waits) == (-5_000, True)
-        transfer, _ = (await exchange.verb(*CONFIRM, "--list"))["lost"]
         options = {"--force": [remedy], "--leave-out": [remedy, transfer["event_seq"]]}
         if remedy == "add":
             await run(exchange, "accounts add NEW --firm FIRM1")
         assert (await exchange.verb(*CONFIRM, "--yes", *options.get(remedy, ())))["confirmed"]
         assert gained(exchange) == (-5_300 if remedy == "add" else -5_000)
+        if remedy == "--force":  # a confirmed loss is booked only on request
+            await run(exchange, "accounts add NEW --firm FIRM1")
+            assert "without --yes" in (await exchange.command(*CONFIRM, "--yes")).stderr
+            assert gained(exchange) == -5_000
+            await exchange.command(*CONFIRM, stdin="y\n")
+            assert gained(exchange) == -5_300
+
+
+@pytest.mark.parametrize("by_hand", [False, True])
+async def test_lost_accounts_return_killed_orders_do_not_and_users_are_named(tmp_path, by_hand):
+    file, add = tmp_path / "shares.csv", "accounts add EVE --firm FE --type margin --cash 900"
+    file.write_text("account,symbol,quantity,price\nEVE,NVDA,9,90\n")
+    async with embedded_exchange(tmp_path / "x", partitions=2) as exchange:
+        for own, symbol in zip(exchange.partitions, ("AAPL", "NVDA"), strict=True):
+            order = Kind.ENTER_ORDER, "CLIENT1", 1, "", symbol, symbol, 1, 2, 0, 30, 100 * UNIT
+            await admin.submit(node_addresses(own.config), order, tls=client_tls(own.config))
+        await run(exchange, "users add dan --account ACC1", f"backup {tmp_path}/b", add)
+        await run(exchange, "accounts transfer ACC2 EVE --cash 50", "accounts withdraw EVE 400")
+        await run(exchange, f"accounts import-positions {file}", "users key dan")
+        await run(exchange, "risk kill-switch --account ACC1", "risk reinstate --account ACC1")
+        await restore(exchange, tmp_path / "b")
+        home, other = (await exchange.verb(*CONFIRM, "--list"))["partitions"]
+        assert (standings(home), standings(other)) == (
+            ["open"] * 5 + ["not repeated"],
+            ["open"] * 2,
+        )
+        if by_hand:
+            await run(exchange, add, "users key dan")
+        said = await exchange.command(*CONFIRM, "--yes")
+        assert (said.returncode, "users key dan" in said.stderr) == (0, not by_hand), said
+        await exchange.verb(*CONFIRM)  # nothing is left to ask about
+        await exchange.catch_up()
+        states = [each.leader_now().state for each in exchange.partitions]
+        eve = states[1].ledger.accounts["EVE"]
+        assert (eve.firm.name, eve.account_type, eve.positions["NVDA"].quantity) == ("FE", 2, 9)
+        assert (gained(exchange, "EVE") + OPENING, gained(exchange, "ACC2")) == (550, -50)
+        assert not any(each.sessions["CLIENT1"].open_orders for each in states)
+
+
+async def test_a_second_operator_approves_a_lost_account_and_then_its_cash(tmp_path):
+    async with embedded_exchange(tmp_path / "x") as exchange:
+        await run(exchange, f"backup {tmp_path}/b", "accounts add EVE --firm FE --cash 900")
+        await restore(exchange, tmp_path / "b")
+        await run(exchange, "compliance approvals require 2")
+        for _ in range(2):
+            (change,) = (await exchange.verb(*CONFIRM, "--yes"))["waits_for_approval"]
+            approval, config = (Kind.APPROVE_CHANGE, change, True), exchange.config
+            await admin.submit_operator_command(
+                node_addresses(config), approval, operator="bob", tls=client_tls(config)
+            )
+        assert (await exchange.verb(*CONFIRM, "--yes"))["confirmed"]
+        assert gained(exchange, "EVE") + OPENING == 900
 
 
 async def test_force_confirms_without_the_post_trade_process_which_follows_later(tmp_path):

@@ -144,6 +144,7 @@ def test_lost_fills_are_booked_again_from_the_store_and_its_rows_aside(new_store
     lab.give("A", 100)
     lab.open(MONDAY)
     lab.trade("A", "B", 10, "10.00")
+    lab.machine.state.restores.restored_s = 1
     lab.do(CommandKind.BOOK_AGAIN, fills, ())
     assert [*map(lab.as_traded, "AB")] == [*map(lost.as_traded, "AB")]
 

@@ -28,11 +28,17 @@ from replicated_exchange.exchange.lost_events.effects import (
     Item,
     items_in,
     matters,
+    opened_account,
     with_repetitions,
 )
 from replicated_exchange.exchange.lost_events.listing import Undone
 from replicated_exchange.oms.commands import CommandKind
-from replicated_exchange.oms.operators.lost_payments import ROWS_MAX, Standing
+from replicated_exchange.oms.operators.lost_payments import (
+    NO_ORDERS,
+    ROWS_MAX,
+    Standing,
+    no_account,
+)
 from replicated_exchange.oms.operators.outcomes import Outcome, result_of
 from replicated_exchange.oms.queries import catalog
 
@@ -53,9 +59,17 @@ def _in_parts(rows: Sequence[T]) -> Iterator[tuple[T, ...]]:
 
 class Rebooking:
     """What some `gaps` of one partition have undone. `undone` has the present standing of each
-    item. Raises Unreachable, NoQuorum and ClientRefused."""
+    item. `coming` are the accounts that home is to add again. Raises Unreachable, NoQuorum and
+    ClientRefused."""
 
-    def __init__(self, config: Config, gaps: Sequence[Gap], places: Places, cause: str) -> None:
+    def __init__(
+        self,
+        config: Config,
+        gaps: Sequence[Gap],
+        places: Places,
+        cause: str,
+        coming: Collection[str],
+    ) -> None:
         self._config = config
         self._all_gaps, self._loss = system.run(self._locate(gaps))
         shared = system.run(self._widen()) if cause == "release" else ()
@@ -71,7 +85,7 @@ class Rebooking:
         self._read, self._has_all = gaps[0].resumed - 1, True
         self._answers: dict[int, str] = {}
         """The standing of each item whose command the nodes have refused."""
-        self.undone = self._compared()
+        self.undone = self._compared(coming)
 
     async def _locate(self, gaps: Sequence[Gap]) -> tuple[Gaps, Loss]:
         nodes, kept, known = event_reader(self._config, None), gaps[0].kept, (0, 0)
@@ -105,37 +119,66 @@ class Rebooking:
                 self._present += (Found(n, batch.time_ns, e) for n, e in batch.events if matters(e))
         self._read = max(self._read, end.number)
 
-    def _compared(self) -> Undone:
+    def _compared(self, coming: Collection[str] | None = None) -> Undone:
+        """With `coming`, the list is as it will be once the lost accounts are added."""
         if items := items_in(self._lost, self._is_lost, self._abandoned):
             system.run(self._read_present())
             events = sorted([*self._lost, *self._present], key=lambda each: each.event_seq)
-            items = self._with_standings(items_in(events, self._is_lost, self._abandoned))
+            items = self._with_accounts(items_in(events, self._is_lost, self._abandoned))
+            added = () if coming is None else {*coming, *accounts_to_add(items)}
+            items = self._with_standings(items, {*map(no_account, added)})
         return Undone(_with_reversals(items), self._copies, self._loss)
 
-    def _with_standings(self, items: list[Item]) -> list[Item]:
+    def _with_accounts(self, items: list[Item]) -> list[Item]:
+        """An account that is older than the loss has its first deposit, as one that a released
+        partition has taken from exchange.toml."""
+
+        def account(item: Item) -> str:
+            lost = item.payment
+            return lost.account if lost and lost.is_first_deposit else item.new_account
+
+        known = {
+            row[0]
+            for names in _in_parts(sorted({*map(account, items)} - {""}))
+            for row in ask_one(self._config, catalog.NAMED_ACCOUNTS, *names)
+        }
+        older = known - {*map(opened_account, self._present)} if self._has_all else set()
+        return [
+            each._replace(standing=Standing.DONE) if each.new_account in known else each
+            for each in items
+            if account(each) not in older or not self._loss.has(each.event_seq)
+        ]
+
+    def _with_standings(self, items: list[Item], passing: Collection[str]) -> list[Item]:
         config, answers = self._config, dict(self._answers)
         try:
             for rows in _in_parts([each.payment for each in items if each.payment]):
                 found = ask_one(config, catalog.LOST_PAYMENTS, *chain(*rows))
                 answers |= zip((row.event_seq for row in rows), found, strict=True)
+            for cancels in _in_parts([each.cancel for each in items if each.cancel]):
+                found = ask_one(config, catalog.LOST_CANCELS, *chain(*cancels))
+                answers |= zip((row.event_seq for row in cancels), found, strict=True)
             for numbers in _in_parts([each.event_seq for each in items if not each.payment]):
                 left_out = ask_one(config, catalog.LEFT_OUT, *numbers)
                 answers |= dict.fromkeys(left_out, Standing.LEFT_OUT)
         except Unreachable:
             if ask_one(config, catalog.STATUS)["newest_rules"] > 6:
                 raise
-            answers |= {each.event_seq: _OLD_NODES for each in items if each.payment}
+            answers |= {each.event_seq: _OLD_NODES for each in items if each.payment or each.cancel}
 
         def standing(item: Item) -> str:
             answer = answers.get(item.event_seq, Standing.OPEN)
-            if answer != Standing.OPEN and item.standing != Standing.DONE:
+            if item.new_account and answer != Standing.LEFT_OUT:  # it is that of its first deposit
+                answer = self._answers.get(item.event_seq, Standing.OPEN)
+            if answer != Standing.OPEN and answer not in passing and item.standing != Standing.DONE:
                 return answer
             is_named = item.payment and (item.payment.reference or item.payment.reverses)
-            is_known = self._has_all or is_named or not item.is_open
+            is_known = self._has_all or is_named or item.new_account or not item.is_open
             return item.standing if is_known else _UNKNOWN
 
         compared = (each._replace(standing=standing(each)) for each in items)
-        return list(with_repetitions(compared, self._present))
+        needed = (each for each in compared if each.standing != NO_ORDERS)
+        return list(with_repetitions(needed, self._present))
 
     def plan(self, left_out: Collection[int]) -> Undone:
         """The list as it is without these events."""
@@ -151,6 +194,23 @@ class Rebooking:
         items = self.plan(left_out).items
         return items != self.undone.items or any(each.is_open for each in items)
 
+    def add_accounts(self, left_out: Collection[int]) -> tuple[list[int], list[int]]:
+        """The first step, because the payments of all partitions need the accounts. The result is
+        as that of `carry_out`."""
+        due = [each for each in self.plan(left_out).items if each.is_open and each.new_account]
+        added, waiting = list[int](), list[int]()
+        for items in _in_parts(due):
+            accounts, funds = (tuple(each.command[at][0] for each in items) for at in (2, 4))
+            command = int(CommandKind.ADD_REFERENCE_DATA), (), accounts, (), funds
+            events, numbers = act(self._config, command), [each.event_seq for each in items]
+            if (result := result_of(events)).outcome == Outcome.REFUSED:
+                self._answers |= dict.fromkeys(numbers, result.problem)
+            elif proposals := proposals_in(events):
+                waiting += proposals
+            else:
+                added += numbers
+        return added, waiting
+
     def carry_out(self, left_out: Collection[int]) -> tuple[list[int], list[int]]:
         """Repeat what is open. Return those events, and the changes that wait for an approval."""
         self.undone = self._compared()  # the operator may have taken long to answer
@@ -158,9 +218,10 @@ class Rebooking:
         dropped = [
             new.event_seq for new, old in zip(items, self.undone.items, strict=True) if new != old
         ]
-        due = sorted(each for each in items if each.is_open)
+        due = sorted(each for each in items if each.is_open and not each.new_account)
         rows = [tuple(each.payment) for each in due if each.payment]
-        for tables in zip_longest(_in_parts(rows), _in_parts(dropped), fillvalue=()):
+        cancels = _in_parts([tuple(each.cancel) for each in due if each.cancel])
+        for tables in zip_longest(_in_parts(rows), _in_parts(dropped), cancels, fillvalue=()):
             command = int(CommandKind.BOOK_AGAIN), *tables
             waiting += proposals_in(act(self._config, command, only=self._config.partition))
         for item in (each for each in due if each.command):
@@ -170,8 +231,13 @@ class Rebooking:
             else:
                 self._answers[item.event_seq] = result.problem
         self.undone = self._compared()
-        done = {each.event_seq for each in self.undone.items if each.standing == Standing.DONE}
+        others = (each for each in self.undone.items if not each.new_account)
+        done = {each.event_seq for each in others if each.standing == Standing.DONE}
         return [each.event_seq for each in due if each.event_seq in done], waiting
+
+
+def accounts_to_add(items: Sequence[Item]) -> list[str]:
+    return [each.new_account for each in items if each.new_account and each.is_open]
 
 
 def _with_reversals(items: Sequence[Item]) -> list[Item]:

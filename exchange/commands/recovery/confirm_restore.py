@@ -108,10 +108,11 @@ def confirm_restore(
     """Book again what a restore has undone, and confirm the loss.
 
     Run it after a restore, a rescue, a promotion with a loss, or the release of a partition. It
-    lists the lost payments, fills at venues, kill switches, halts, revocations and KYC findings
-    that any copy shows, asks, and repeats each of them once. Then the market reopens, and payouts,
-    routers and the destinations of the post-trade process continue. Run it only on the real
-    exchange, never in a rehearsal. See docs/reference/restores.md.
+    lists the lost accounts, payments, fills at venues, kill switches, halts, revocations and KYC
+    findings that any copy shows, asks, and repeats each of them once. Then the market reopens, and
+    payouts, routers and the destinations of the post-trade process continue. Run it only on the
+    real exchange, never in a rehearsal. For a loss that is confirmed already, --yes repeats nothing
+    without --from. See docs/reference/restores.md.
     """
     _check_site(config)
     with reraised(ClientRefused, Failed):
@@ -122,14 +123,18 @@ def confirm_restore(
         if only_lists:
             report(_facts(config, turns))
             return
+        is_requested = (bool(named) or not yes) and all(each.is_confirmed for each in turns)
         for turn in turns:
+            turn.choose_to_book(left_out, is_requested=is_requested)
             turn.look_at_destinations(force=force)
         due = [each for each in turns if each.gaps or each.has_work(left_out)]
         if not force and _ALL not in leave_out:
             _check_read(due)
         if due:
             _ask(due, left_out, yes=yes)
-        waiting = [number for turn in due for number in turn.book_again(left_out)]
+        waiting = [number for turn in due for number in turn.add_accounts(left_out)]
+        warns = not waiting
+        waiting += [number for turn in due for number in turn.book_again(left_out, warns=warns)]
     then = ". Then repeat this command" + ", to confirm the loss" * any(each.gaps for each in due)
     end_if_waiting(waiting, then, **({} if config.partitions else _facts(config, turns)))
     if not force:
@@ -148,12 +153,16 @@ def _turns(
     """Read all copies. A path that has none is a mistake, which must not pass for an empty list."""
     from replicated_exchange.exchange.backups.containers import as_folder
     from replicated_exchange.exchange.backups.manifest import BackupError
+    from replicated_exchange.exchange.commands.recovery.book_again import accounts_to_add
     from replicated_exchange.exchange.lost_events.copies import SINGLE_FILES, Places
 
     with reraised(BackupError, Failed), ExitStack() as stack:
         paths = (each.parent if each.name in SINGLE_FILES else each for each in named)
         folders = [stack.enter_context(as_folder(each, keys_in(key), None)) for each in paths]
-        turns = [_Turn(each, Places(folders, data_folders, key)) for each in home_last(config)]
+        places, (*others, home) = Places(folders, data_folders, key), home_last(config)
+        last = _Turn(home, places)
+        coming = accounts_to_add(last.rebooking.undone.items) if last.rebooking else []
+        turns = [*(_Turn(each, places, coming) for each in others), last]
     lists = [each.rebooking.undone for each in turns if each.rebooking]
     for path, folder in zip(named, folders, strict=True) if lists else ():
         copies = [each for undone in lists for each in undone.copies if each.is_in(folder)]
@@ -176,7 +185,7 @@ def _chosen(turns: Sequence[_Turn], words: Sequence[str]) -> set[int]:
 
 def _check_read(turns: Sequence[_Turn]) -> None:
     """A passing error must not let a script confirm a list that lacks payments."""
-    lists = (each.rebooking.undone for each in turns if each.gaps and each.rebooking)
+    lists = (each.booking.undone for each in turns if each.gaps and each.booking)
     if unread := [place for undone in lists for place in undone.unread_logs()]:
         raise Failed(
             f"nothing was confirmed: {joined(unread)} cannot be read, and may have further "
@@ -186,7 +195,7 @@ def _check_read(turns: Sequence[_Turn]) -> None:
 
 def _check_booked(turns: Sequence[_Turn]) -> None:
     """Payouts must not start from balances that are known to be wrong."""
-    lists = (each.rebooking.undone for each in turns if each.gaps and each.rebooking)
+    lists = (each.booking.undone for each in turns if each.gaps and each.booking)
     if events := [item.event_seq for each in lists for item in each.items if item.is_unbooked]:
         raise Failed(
             f"the loss is not confirmed, because {counted(len(events), 'payment')} could not be "
@@ -203,7 +212,7 @@ def _ask(turns: Sequence[_Turn], left_out: set[int], *, yes: bool) -> None:
             "which cannot be taken back.",
             err=wants_json(),
         )
-    plans = (each.rebooking.plan(left_out) for each in turns if each.rebooking)
+    plans = (each.booking.plan(left_out) for each in turns if each.booking)
     count = sum(item.is_open for plan in plans for item in plan.items)
     what = f"should it repeat {counted(count, 'event')}" if count else "are these events lost"
     confirm(yes, f"Is this the real exchange, and {what}?", "nothing was confirmed")
@@ -217,7 +226,7 @@ class _Turn:
     """The steps for one partition. The list is that of its unconfirmed losses, or else of its
     latest one, of which a copy may turn up later."""
 
-    def __init__(self, config: Config, places: Places) -> None:
+    def __init__(self, config: Config, places: Places, coming: Sequence[str] = ()) -> None:
         from replicated_exchange.exchange.commands.recovery.book_again import Rebooking
 
         self.config = config
@@ -230,7 +239,10 @@ class _Turn:
             self.gaps.add(Gap(*unheld))
         listed = sorted(self.gaps) or self._latest
         cause = held.get("cause", "")
-        self.rebooking = Rebooking(config, listed, places, cause) if listed else None
+        self.rebooking = Rebooking(config, listed, places, cause, coming) if listed else None
+        self.booking = self.rebooking
+        """None if this run only shows the list."""
+        self.is_confirmed = not self.gaps
         self.destinations: Parts = {}
         self.unknown: list[str] = []
         self.still_waiting: list[str] = []
@@ -248,8 +260,22 @@ class _Turn:
         for line in self.rebooking.plan(left_out).lines(zone, is_whole=True):
             self._echo(line)
 
+    def choose_to_book(self, left_out: set[int], *, is_requested: bool) -> None:
+        """An operator may have made up for a confirmed loss in ways that no comparison finds."""
+        if not self.is_confirmed:
+            return
+        text = "the nodes do not wait for this loss, so its events may have been repeated by hand"
+        if not is_requested:
+            text += (
+                ". Nothing of this list is repeated or left out: for that, run the command again "
+                "without --yes, or with --from"
+            )
+        if self.has_work(left_out):
+            warn(self.config.labelled(text))
+        self.booking = self.rebooking if is_requested else None
+
     def has_work(self, left_out: set[int]) -> bool:
-        return self.rebooking is not None and self.rebooking.has_work(left_out)
+        return self.booking is not None and self.booking.has_work(left_out)
 
     def look_at_destinations(self, *, force: bool) -> None:
         """Print what they would lose, and add the gaps for which they wait."""
@@ -275,13 +301,21 @@ class _Turn:
                 "--as-copy. Otherwise stop the other exchange, and repeat this command after 20 s"
             )
 
-    def book_again(self, left_out: set[int]) -> list[int]:
+    def add_accounts(self, left_out: set[int]) -> list[int]:
         """Return the changes that wait for a second operator."""
-        if self.rebooking is None:
+        if self.booking is None:
             return []
-        self._repeated, waiting = self.rebooking.carry_out(left_out)
-        for each in self.rebooking.undone.items:
-            if each.has_obstacle:
+        self._repeated, waiting = self.booking.add_accounts(left_out)
+        return waiting
+
+    def book_again(self, left_out: set[int], *, warns: bool) -> list[int]:
+        """The same for the rest of the list."""
+        if self.booking is None:
+            return []
+        repeated, waiting = self.booking.carry_out(left_out)
+        self._repeated += repeated
+        for each in self.booking.undone.items:
+            if each.has_obstacle and warns:
                 text = f"NOT REPEATED: event {each.event_seq}, {each.text}: {each.standing}"
                 warn(self.config.labelled(text))
         return waiting
