@@ -79,7 +79,7 @@ def _late_in_a_partition(state: ExchangeState, position: Position, late: int, is
     rest = partitions.rest_for_open_orders(name, now_ns) if is_open else partitions.rest_of(name)
     due = money_due(state, account) if follows_ledger(state) else ()
     together = account.late_cash - rest._replace(due=rest.due + due).cash_in_time(date)
-    return min(late, together) if is_open else min(alone, max(together, account.late_cash))
+    return min(alone, together if is_open else max(together, account.late_cash))
 
 
 def late_for_open_purchases(state: ExchangeState, account: AccountState) -> int:

@@ -11,7 +11,7 @@ pytestmark = [pytest.mark.embedded, pytest.mark.slow]
 either_way = pytest.mark.parametrize(("first", "second"), [("AAA", "ZZZ"), ("ZZZ", "AAA")])
 
 
-def market(kind, cash=0, shares=(), same_day=(), **settings):
+def market(kind, cash=0, shares=(), same_day=(), partitions=2, **settings):
     """ANN trades with BOB, who has all that he needs. The day is a Monday."""
     return Exchange(
         start="2027-03-01T10:00",
@@ -19,7 +19,7 @@ def market(kind, cash=0, shares=(), same_day=(), **settings):
         accounts={"ANN": {"type": kind, "cash": cash}, "BOB": {"type": "house", "cash": 10**6}},
         positions={"ANN": dict.fromkeys(shares, 100), "BOB": {"AAA": 1_000, "ZZZ": 1_000}},
         settings={"clearing.cycles": dict.fromkeys(same_day, "T+0"), **settings},
-        partitions=2,
+        partitions=partitions,
     )
 
 
@@ -47,6 +47,25 @@ def test_proceeds_keep_their_date_in_another_partition(first, second):
         trade(exchange, "ANN", "BOB", second)
         exchange.jump_to("2027-03-03T10:00")
         assert (arrears(exchange), ann.portfolio().settled_cash) == (([], []), 0)
+
+
+@pytest.mark.parametrize("partitions", [1, 2])
+@pytest.mark.parametrize(("cash", "bought"), [(11_899, 0), (11_900, 100)])
+def test_a_stop_that_settles_today_spends_no_proceeds_of_tomorrow(partitions, cash, bought):
+    """The stop holds 110 a share, and needs 119 when it is triggered."""
+    with market("cash", cash, ["AAA"], ["ZZZ"], partitions) as exchange:
+        exchange.run("accounts add CAT --firm CAT --cash 100000")
+        ann, bob, cat = map(exchange.trader, ("ANN", "BOB", "CAT"))
+        trade(exchange, "BOB", "ANN", "AAA")
+        with pytest.raises(Rejected, match="settled in time"):
+            ann.buy("ZZZ", 200, "100.00")  # the attempt moves the proceeds
+        ann.buy("ZZZ", 100, "market", stop_price="110.00")
+        bob.sell("ZZZ", 100, "109.00")
+        cat.buy("ZZZ", 100, "109.00")
+        for price in ("110.00", "119.00"):
+            bob.sell("ZZZ", 100, price)
+        cat.buy("ZZZ", 100, "110.00")
+        assert sum(each.quantity for each in ann.positions().values()) == bought
 
 
 def refusal(exchange, line):
