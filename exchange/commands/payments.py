@@ -33,8 +33,8 @@ def _checked_reference(_: click.Context, __: click.Parameter, said: str | None) 
 reference_option = click.option(
     "--reference",
     callback=_checked_reference,
-    help="The bank's or your own payment reference. Each reference is booked only once, and "
-    "appears on the statement.",
+    help="The bank's or your own payment reference. Each reference is booked only once in a "
+    "partition, and appears on the statement.",
 )
 
 

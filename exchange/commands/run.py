@@ -126,7 +126,12 @@ def up(
         for process in (each.local_processes() if each.sites.of_nodes else each.processes())
     }
     if running := [f"{name} (pid {pid})" for name, pid in pids.items() if pid is not None]:
-        raise _already_running(config, running)
+        stopped = (
+            each.partition
+            for each in partitions
+            if not any(pids.get(each.full_name(process.name)) for process in each.processes())
+        )
+        raise _already_running(config, running, next(stopped, None))
     is_for_people = not as_json and (detach or sys.stdout.isatty())
     for each in partitions:
         check_data_dir(each)
@@ -218,8 +223,11 @@ def _check_time(partitions: list[Config], *, may_ask: bool) -> None:
         options.confirm(False, question, "nothing was started. Set the machine's clock first")
 
 
-def _already_running(config: Config, names: list[str]) -> ExitWith:
+def _already_running(config: Config, names: list[str], stopped: int | None = None) -> ExitWith:
     problem = f"the exchange is already running on {config.data_dir}: {several(names, most=3)}"
+    if stopped is not None:
+        start = f"`{program()} up --detach --partition {stopped}{config_words(config)}`"
+        return ExitWith(EXIT_USAGE, f"{problem}. Partition {stopped} is not: {start} starts it")
     stop = f"`{program()} down{config_words(config)}` stops it"
     other = f"`{program()} init other-folder --base-port {_other_base_port(config)}`"
     return ExitWith(EXIT_USAGE, f"{problem}. {stop}, and {other} creates a second one")

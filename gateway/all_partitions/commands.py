@@ -158,8 +158,7 @@ async def give(
             given.missing, given.must_repeat = unread, bool(unread)
     if reach == Reach.HALT:
         _drop_refused_lowerings(given)
-    else:
-        _name_refusers(given)
+    _name_refusers(given)
     if reach == Reach.EACH:
         given.must_repeat = True
         given.missing = {n: str(partitions.away[n]) for n in parts if n not in given.answers}

@@ -132,7 +132,7 @@ def _restore_all(config: Config, restores: Sequence[_Restore], request: Request)
         try:
             start_restored(config.as_written(), restarts=restarts)
         except ExitWith as error:
-            problem = f"the restore is complete, so continue with `exchange up`, but {error}"
+            problem = f"the restore is complete, so continue with {_starting(config)}, but {error}"
             raise ExitWith(error.code, problem) from error
     facts = facts_of_each(config, {number: facts for number, (facts, _) in done.items()})
     report({**facts, "started": starts}, _next_step(config, has_started=starts))
@@ -156,10 +156,16 @@ def _announce(restores: Sequence[_Restore]) -> None:
 def _next_step(config: Config, *, has_started: bool) -> str:
     confirming = f"`{program()} recovery confirm-restore{config_words(config)}`"
     held = f"stays halted, and pays nothing out, until you run {confirming}"
+    if config.partitions and named_partition() == 0:
+        held += ". The markets of the other partitions halt with it"
     if has_started:
         return f"It runs now, but {held}"
+    return f"Start it, as with {_starting(config)}. It {held}"
+
+
+def _starting(config: Config) -> str:
     only = "" if named_partition() is None else f" --partition {config.partition}"
-    return f"Start it, as with `{program()} up --detach{only}{config_words(config)}`. It {held}"
+    return f"`{program()} up --detach{only}{config_words(config)}`"
 
 
 class _Restore:

@@ -277,3 +277,14 @@ def test_up_speaks_to_a_terminal_and_down_stops_it(config):
             assert terminal.readline().split()[:2] == ["Trading", "page"]
             assert json.loads(run(config, "down", "--json").stdout)["stopped"]["up"] == up.pid
     assert up.returncode == 0
+
+
+@pytest.mark.parametrize("stopped", [0, 1])
+def test_up_names_the_partition_that_does_not_run(tmp_path, monkeypatch, stopped):
+    assert CliRunner().invoke(cli, ["init", str(tmp_path), "--partitions", "2"]).exit_code == 0
+    monkeypatch.setattr(
+        "replicated_exchange.exchange.commands.run.running_pid",
+        lambda config, name: None if config.partition == stopped else os.getpid(),
+    )
+    result = CliRunner().invoke(cli, ["up", "--detach", str(tmp_path)])
+    assert f"up --detach --partition {stopped}" in f"{result.output}{result.exception}"
