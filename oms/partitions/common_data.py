@@ -31,6 +31,7 @@ from replicated_exchange.oms.state.reference_data import Account
 from replicated_exchange.oms.state.users import User
 from replicated_exchange.oms.trading.cancels import continue_cancels
 from replicated_exchange.oms.trading.fee_changes import changes_of, put_in_force
+from replicated_exchange.oms.trading.kill_switch import withdraw_orders
 from replicated_exchange.oms.trading.partition_cash import book_unbooked
 from replicated_exchange.oms.trading.records import define_accounts
 from replicated_exchange.oms.trading.work import require, spend
@@ -245,6 +246,8 @@ def _take_account(
     if account.account != name or common.account_type not in tuple(AccountType) or not is_kyc:
         raise ValueError(f"{common} is no account {name}")
     require(state, SOME_ACCOUNTS)
+    for session, _ in common.sessions:
+        state.lost_history.unlisted.pop(session, None)
     yield from _ledger(state, common.revalue_ns)
     if is_new:
         command = (
@@ -316,6 +319,21 @@ def _take_sessions(
         yield from follow(state, (int(Kind.ADD_REFERENCE_DATA), (), (), added), is_checked=False)
     removed = tuple(each for each, removed in changed if removed)
     yield from _follow_if(state, bool(removed), Kind.REMOVE_SESSIONS, removed)
+
+
+def doubt_sessions(state: ExchangeState) -> None:
+    """Home has a new history, which may lack any session. O(sessions)."""
+    if state.rules.partitions_record_losses:
+        names = (each.name for each in state.sessions.values() if each.open_orders)
+        state.lost_history.unlisted = dict.fromkeys(sorted(names))
+
+
+def cancel_for_lost_sessions(state: ExchangeState) -> list[Event]:
+    """Call it at the end of home's outbox. The owner of a session that it has not named cannot log
+    on to cancel."""
+    names, state.lost_history.unlisted = state.lost_history.unlisted, {}
+    sessions = [state.sessions[each] for each in names if each in state.sessions]
+    return continue_cancels(state) if sessions and any(withdraw_orders(state, sessions, "")) else []
 
 
 # --- users and roles ------------------------------------------------------------------------------

@@ -13,7 +13,12 @@ from replicated_exchange.oms.events import OF_THE_RELAY, Event, TradingState
 from replicated_exchange.oms.handlers.accounts import RefusedError
 from replicated_exchange.oms.operators.reach import LEVELS, note_present_halts
 from replicated_exchange.oms.partitions.cash import CASH
-from replicated_exchange.oms.partitions.common_data import COMMON, common_names
+from replicated_exchange.oms.partitions.common_data import (
+    COMMON,
+    cancel_for_lost_sessions,
+    common_names,
+    doubt_sessions,
+)
 from replicated_exchange.oms.partitions.halts import ACTIONS, CANCELS, HALTS, LISTINGS
 from replicated_exchange.oms.partitions.indices import INDICES
 from replicated_exchange.oms.partitions.summaries import SUMMARIES, greet
@@ -21,7 +26,12 @@ from replicated_exchange.oms.partitions.topics import Messages, Number
 from replicated_exchange.oms.state.exchange_state import ExchangeState
 from replicated_exchange.oms.state.partitions import MARKET, Partitions, Peer, Topic, halt_name
 from replicated_exchange.oms.trading.kill_switch import watch_limits
-from replicated_exchange.oms.trading.lost_history import note_compared, note_peers, take_loss
+from replicated_exchange.oms.trading.lost_history import (
+    halt_with_home,
+    note_compared,
+    note_peers,
+    take_loss,
+)
 from replicated_exchange.oms.trading.margin_calls import follow_calls_elsewhere
 from replicated_exchange.oms.trading.partition_pings import read_ping, take_ping
 from replicated_exchange.oms.trading.partition_reports import forget_reports
@@ -40,6 +50,13 @@ _EARLIER: Final = Messages(Topic.EARLIER_HISTORY, None, lambda *_: None, _take_e
 _LOSS: Final = Messages(
     Topic.LOSS, bool, lambda state, *_: bool(state.lost_history.gaps), take_loss
 )
+_HALT_FOR_LOSS: Final = Messages(
+    Topic.HALT_FOR_LOSS,
+    Number,
+    lambda state, *_: state.partitions.lost_ns[HOME],
+    halt_with_home,
+    is_of_home=True,
+)
 _PINGS: Final = Messages(Topic.PING, tuple[Number, Number], read_ping, take_ping)
 TOPICS: Final[dict[int, Messages[Any]]] = {
     int(each.topic): each
@@ -51,6 +68,7 @@ TOPICS: Final[dict[int, Messages[Any]]] = {
         ACTIONS,
         _EARLIER,
         _LOSS,
+        _HALT_FOR_LOSS,
         _PINGS,
         *COMMON,
         *SUMMARIES,
@@ -83,7 +101,7 @@ def set_partitions(state: ExchangeState, command: Command) -> list[Event]:
         if is_new or now_ns // 10**9 - _ORIGIN_S - state.restores.restored_s < _JUST_RESTORED_S:
             state.start_comparing()
         _note_first_halts(state, is_new)
-    note_peers(state)
+    note_peers(state, halts=bool(state.lost_history.halted))
     greet(state, added)
     for name in partitions.halts:
         partitions.post(Topic.STOP, name, added)
@@ -133,6 +151,13 @@ def messages_page(
         return None
     after = after if since_ns == partitions.since_ns else 0
     messages, size = list[tuple[int, int, str, bytes]](), 0
+    if (
+        not after
+        and partitions.is_home
+        and partitions.lost_ns
+        and (int(Topic.LOSS), "") in peer.versions
+    ):
+        messages.append((0, int(Topic.HALT_FOR_LOSS), "", _HALT_FOR_LOSS.packed(state, target, "")))
     for version in peer.outbox.irange(after, inclusive=(False, True)):
         if len(messages) == MESSAGES_TOGETHER or size > _PAGE_BYTES:
             break
@@ -165,10 +190,15 @@ def take_messages(state: ExchangeState, command: Command) -> list[Event]:
         state.lost_history.elsewhere.pop(source, None)
         if peer.since_ns:
             partitions.post(Topic.EARLIER_HISTORY, to=[source])
+            if source == HOME:
+                doubt_sessions(state)
         events += _follow_history(state, partitions, peer, since_ns)
     # A page behind the cursor was read for the part of this log that a restore has lost.
     if after > peer.taken or _is_founding(state):
         return events
+    starts_with_halt = bool(messages) and messages[0][1] == Topic.HALT_FOR_LOSS
+    if starts_with_halt and not peer.taken and state.rules.partitions_record_losses:
+        _take(state, source, Topic.HALT_FOR_LOSS, "", messages[0][3], events)
     room = room_of_a_command(state)
     for version, topic, name, value in messages:
         if version > peer.taken:
@@ -178,6 +208,8 @@ def take_messages(state: ExchangeState, command: Command) -> list[Event]:
     if messages and tuple(messages[-1]) == _read_since(partitions.returned_ns):
         partitions.unread.pop(source, None)
         partitions.unechoed.pop(source, None)
+    if is_last and source == HOME:
+        events += cancel_for_lost_sessions(state)
     if is_last and known_since_ns == partitions.since_ns:
         events += note_compared(state, source)
     return events

@@ -32,7 +32,7 @@ def loss_warnings(state: ExchangeState) -> list[str]:
     sentences = [lost.refusal()]
     if lost.gaps and state.routing.venues:
         sentences.append("The router logs on only then")
-    if lost.gaps and (count := len(lost.halted)):
+    if (lost.gaps or lost.elsewhere) and (count := len(lost.halted)):
         stay = "1 instrument stays" if count == 1 else f"{count:,} instruments stay"
         sentences.append(f"{stay} halted until then, or until `exchange market resume`")
     if lost.uncompared and not state.partitions.comparing:

@@ -6,7 +6,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from typing import Any, Final
 
 CONFIRM: Final = "`exchange recovery confirm-restore`"
-_TABLES: Final = ("gaps", "halted", "calls", "set_states", "uncompared", "elsewhere")
+_TABLES: Final = ("gaps", "halted", "calls", "set_states", "uncompared", "elsewhere", "unlisted")
 
 
 class LostHistory:
@@ -28,6 +28,8 @@ class LostHistory:
         self.uncompared: dict[int, None] = {}
         """The partitions that may have cash which this one still counts. A release leaves them."""
         self.elsewhere: dict[int, None] = {}  # the partitions with an unconfirmed loss
+        self.unlisted: dict[str, None] = {}
+        """The sessions with open orders that a new history of home has not named so far."""
         for name, *values in rows:
             if name == "head":
                 self.cause, self.since_ns, self.is_released = values

@@ -58,6 +58,7 @@ class Topic(IntEnum):
     PAYMENT = 26
     TURNOVER = 27
     LOSS = 40
+    HALT_FOR_LOSS = 41  # in no outbox: it starts the first page of a home that has lost events
 
 
 class Canceled(StrEnum):
@@ -243,7 +244,7 @@ _TABLES: Final = (
         "halted_ns",
         *("stated", "floors", "postponed"),
     ),
-    *("unread", "deferred", "canceled_ns"),
+    *("unread", "deferred", "canceled_ns", "lost_ns"),
     *("pinged_ns", "echoed_ns", "unechoed"),
 )
 
@@ -297,6 +298,8 @@ class Partitions:
         self.deferred: dict[tuple[str, int], tuple[Any, ...]] = {}
         """By name and source: the actions and openings that wait until all are read."""
         self.canceled_ns: dict[str, int] = {}  # by the names of Topic.CANCEL: the latest one
+        self.lost_ns: dict[int, int] = {}
+        """Only for home: the time of its latest loss that has halted this partition's market."""
         self.attempt = Attempt.NONE  # only within a command
         for name, *values in rows:
             self._restore(name, as_tuples(values))

@@ -10,6 +10,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from replicated_exchange.oms.commands import HOME
 from replicated_exchange.oms.events import Event, TradingState
 from replicated_exchange.oms.events.codes import LOSS_REASON
 from replicated_exchange.oms.state.exchange_state import ExchangeState
@@ -34,16 +35,15 @@ def hold(state: ExchangeState, gap: tuple[int, int], cause: str, *, halts: bool)
     lost, (kept, resumed) = state.lost_history, gap
     lost.cause, lost.since_ns = cause, state.last_time_ns
     lost.gaps = dict([*lost.gaps.items(), (resumed, kept)][-GAPS_KEPT:])
-    note_peers(state)
+    if halts:
+        lost.halted, lost.calls = dict.fromkeys(state.listings), {}
+    note_peers(state, halts=halts)
     if lost.is_released:
         lost.is_released = False
         _stop_comparing(state)
     for venue in state.routing.venues.values():
         venue.alive_ns = 0
-    if halts:
-        lost.halted, lost.calls = dict.fromkeys(state.listings), {}
-        return _for_all(state, StageKind.HALT_FOR_LOSS)
-    return []
+    return _for_all(state, StageKind.HALT_FOR_LOSS) if halts else []
 
 
 def confirm(state: ExchangeState, gap: tuple[int, int]) -> list[Event]:
@@ -76,9 +76,11 @@ def resume(state: ExchangeState, symbol: str, wanted: int | None, given_ns: int)
 
 
 def _reopen_if_due(state: ExchangeState) -> list[Event]:
-    """A partition that still compares takes no orders, so its call would be of no use."""
+    """A partition that compares or catches up takes no orders, so its call would be of no use."""
     lost = state.lost_history
-    if not lost.halted or lost.gaps or state.partitions.comparing:
+    if not lost.halted or lost.gaps or state.partitions.comparing or state.partitions.unread:
+        return []
+    if HOME in lost.elsewhere or lost.unlisted:
         return []
     lost.calls |= dict.fromkeys(lost.halted, state.last_time_ns + state.protection.call_ns)
     lost.halted = {}
@@ -123,11 +125,14 @@ def _reopen(turn: StageRun) -> Stages:
 # --- partitions -----------------------------------------------------------------------------------
 
 
-def note_peers(state: ExchangeState) -> None:
+def note_peers(state: ExchangeState, *, halts: bool) -> None:
     """Call it after a loss, and when the log learns of further partitions."""
-    if state.lost_history.gaps:
-        state.lost_history.uncompared |= state.partitions.comparing
+    lost, partitions = state.lost_history, state.partitions
+    if lost.gaps and partitions.peers:
+        lost.uncompared |= partitions.comparing
         _post(state)
+        if halts and partitions.is_home and state.rules.partitions_record_losses:
+            partitions.lost_ns[HOME] = lost.since_ns
 
 
 def _post(state: ExchangeState) -> None:
@@ -140,7 +145,23 @@ def take_loss(state: ExchangeState, source: int, name: str, is_unconfirmed: bool
     state.lost_history.elsewhere.pop(source, None)
     if is_unconfirmed and state.rules.partitions_record_losses:
         state.lost_history.elsewhere[source] = None
-    return []
+    return _reopen_if_due(state)
+
+
+def halt_with_home(state: ExchangeState, source: int, name: str, lost_ns: int) -> list[Event]:
+    """Home has the users, keys and limits of all markets, so each of its losses halts them once.
+    A later message of Topic.LOSS says whether the loss is confirmed."""
+    lost, partitions = state.lost_history, state.partitions
+    if not state.rules.partitions_record_losses:
+        return []
+    lost.elsewhere[HOME] = None
+    if lost_ns <= partitions.lost_ns.get(HOME, 0):
+        return []
+    if not (lost.gaps or lost.halted):
+        lost.cause, lost.since_ns = "", 0
+    partitions.lost_ns[HOME], lost.since_ns = lost_ns, max(lost.since_ns, lost_ns)
+    lost.halted, lost.calls = dict.fromkeys(state.listings), {}
+    return _for_all(state, StageKind.HALT_FOR_LOSS)
 
 
 def note_compared(state: ExchangeState, other: int) -> list[Event]:

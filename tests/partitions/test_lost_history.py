@@ -12,6 +12,7 @@ from replicated_exchange.oms.commands import SetClearingRules
 from replicated_exchange.oms.events import RejectReason
 from replicated_exchange.oms.events import TradingState as State
 from replicated_exchange.oms.operators.market import state_change
+from replicated_exchange.oms.partitions import messages
 from replicated_exchange.oms.trading import market_change_stages
 
 CALL_S = 60
@@ -193,6 +194,66 @@ def test_after_a_promotion_only_the_market_continues_by_itself():
     assert "a promotion has lost events" in withdraw(exchange)
     exchange.confirm(0)
     assert (state_of(exchange), withdraw(exchange)) == (State.TRADING, "")
+
+
+# --- a loss of home ---
+
+
+@pytest.mark.parametrize("loss", [Loss.RESTORE, Loss.RESCUE])
+@pytest.mark.parametrize("is_resumed", [False, True])
+def test_all_markets_halt_before_they_take_the_old_data_of_home(loss, is_resumed, monkeypatch):
+    monkeypatch.setattr(messages, "MESSAGES_TOGETHER", 2)
+    exchange = Partitioned(FUNDED, 3)
+    exchange.order("ANN", "NVDA", BUY, 3, 100)
+    exchange.restore(0, exchange.backup(0), loss)
+    exchange.apply(1, first_page := exchange.page(0, 1))
+    exchange.check()
+    assert exchange.order("MM", "NVDA", SELL, 3, 100)[0].reason == RejectReason.HALTED
+    exchange.advance(3_600)
+    assert state_of(exchange) == state_of(exchange, "TSLA") == State.HALTED
+    assert "1 instrument stays halted" in exchange.services[1].warnings(exchange.now_ns)[0]
+
+    put(exchange, None) if is_resumed else exchange.confirm(0)
+    exchange.apply(1, first_page)
+    exchange.order("MM", "NVDA", SELL, 3, 100)
+    assert state_of(exchange) == state_of(exchange, "TSLA") == State.AUCTION_CALL
+    exchange.advance(CALL_S + 1)
+    assert (shares(exchange), CONFIRM in withdraw(exchange)) == (3, is_resumed)
+    lose(exchange, loss=Loss.PROMOTION)
+    assert state_of(exchange) == State.TRADING
+    lose(exchange)
+    assert state_of(exchange) == State.HALTED
+
+
+@pytest.mark.parametrize("first", [0, 1])
+def test_a_market_waits_for_its_own_confirmation_and_for_that_of_home(first):
+    exchange = Partitioned(FUNDED)
+    lose(exchange, first)
+    lose(exchange, 1 - first)
+    exchange.confirm(first)
+    assert state_of(exchange) == State.HALTED
+    exchange.confirm(1 - first)
+    assert state_of(exchange) == State.AUCTION_CALL
+
+
+@pytest.mark.parametrize("is_away", [False, True])
+@pytest.mark.parametrize("account", ["ANN", "CAT"])
+def test_only_the_orders_of_a_session_that_home_has_lost_are_canceled(account, is_away):
+    exchange = Partitioned(FUNDED)
+    backup = exchange.backup(0)
+    added = (("CAT", "G", 1_000, 10**10),), (("NEW", account),), (("CAT", 1, 3_000 * UNIT),)
+    assert exchange.operate(0, Kind.ADD_REFERENCE_DATA, (), *added) == ""
+    for session in ("NEW", "ANN"):
+        assert names(exchange.order(session, "NVDA", BUY, 3, 100)) == ["OrderAccepted"]
+    exchange.down = {1} if is_away else set()
+    lose(exchange, backup=backup)
+    exchange.confirm(0)
+    exchange.down = set()
+    exchange.relay()
+    sessions = exchange.state(1).sessions
+    assert [len(sessions[each].open_orders) for each in ("NEW", "ANN")] == [0, 1]
+    assert state_of(exchange) == State.AUCTION_CALL
+    exchange.check()
 
 
 # --- money ---

@@ -205,8 +205,60 @@ async def test_an_account_that_a_restore_of_home_has_lost_is_added_again(tmp_pat
         await exchange.verb("restore", backup, *only)
         await start(exchange, 0)
         assert "add it again" in (await exchange.command("partitions", "check")).stdout
+        for name, has_acted in (("NEW", True), ("NOBODY", False)):
+            refusal = await exchange.refusal("risk", "kill-switch", "--account", name)
+            assert ("partition 1 has taken the command" in refusal) == has_acted, refusal
         await exchange.verb(*(add if by_hand else ("recovery", "confirm-restore", *only)))
         await exchange.verb("partitions", "check")
+
+
+@pytest.mark.slow
+async def test_a_key_that_a_restore_of_home_brings_back_trades_nowhere(tmp_path):
+    backup, only, relay = tmp_path / "backup", ("--partition", 0, "--yes"), "partition-1/relay"
+    async with (
+        embedded_exchange(tmp_path / "x", partitions=2, with_pages=True) as exchange,
+        aiohttp.ClientSession() as http,
+    ):
+        lab = WebLab(exchange, http)
+        stolen, honest = await lab.add_user("ann"), await lab.add_user("bob")
+        await exchange.catch_up()
+
+        async def bid(key):
+            order = {"symbol": "NVDA", "side": "buy", "qty": "1", "limit_price": "100"}
+            order |= {"type": "limit", "time_in_force": "day"}
+            return await lab.ask(key, "POST", "/v2/orders", order)
+
+        path = f"/v2/orders/{(await bid(honest)).body['id']}"
+        await exchange.verb("backup", backup)
+        await exchange.verb("users", "revoke", "--key", stolen.key_id)
+        await exchange.kill(relay)
+        await stop(exchange, 0)
+        await exchange.verb("restore", backup, "--replace", *only)
+        for process in exchange.partitions[0].config.processes():
+            exchange.spawn(process.name)
+        await exchange.until_ready(WEB)
+        for reply in (await bid(stolen), await lab.ask(stolen, "PATCH", path, {"qty": "9"})):
+            assert (reply.status, "takes only cancels" in str(reply.body)) == (503, True), reply
+        assert (await lab.ask(honest, "DELETE", path)).status == 204
+
+        await exchange.restart(relay)
+        await exchange.settle()
+        assert "halted" in str((await bid(stolen)).body).lower()
+        await reopened(exchange)
+        assert [(await bid(each)).status for each in (stolen, honest)] == [401, 200]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("lost", [0, 1])
+async def test_the_advice_after_the_restore_of_one_partition_names_it(tmp_path, lost):
+    backup, only = tmp_path / "backup", ("--partition", lost, "--yes")
+    async with embedded_exchange(tmp_path / "x", partitions=2) as exchange:
+        await exchange.verb("backup", backup)
+        await stop(exchange, lost)
+        said = (await exchange.command("restore", "--replace", *map(str, (backup, *only)))).stdout
+        assert f"up --detach --partition {lost}" in said
+        assert ("other partitions halt" in said) == (lost == 0)
+        await start(exchange, lost)
 
 
 @pytest.mark.parametrize("has_folders", [True, False])

@@ -29,11 +29,13 @@ from replicated_exchange.gateway.web.partitions.journal import PartitionJournal
 from replicated_exchange.gateway.web.post_trade import PostTrade
 from replicated_exchange.gateway.web.trading import Trading
 from replicated_exchange.oms.commands import HOME, Command
+from replicated_exchange.oms.queries import catalog
 from replicated_exchange.protocols.event_positions import partition_of, start_of
 
 AWAY: Final = "PARTITION_AWAY"
 """The `reason` of an error that a missing partition has caused."""
 _RETRY: Final = {"Retry-After": "1"}
+_ASK_AGAIN_S: Final = 1.0
 _CLOCKS_APART_S: Final = 0.5
 """The longest that a list waits for a leader whose clock is behind."""
 
@@ -161,6 +163,10 @@ class Links:
         self.placement = Placement({each.number: each.entry.cluster for each in links})
         self._refreshing = asyncio.Lock()
         self._refreshes = 0
+        self._unaware = {each.number for each in links} - {HOME}
+        """The partitions that may not know of a loss of home. Only a gateway that has started after
+        the loss has the keys that it has brought back."""
+        self._asking_home = asyncio.Lock()
 
     def __getitem__(self, number: int) -> Link:
         return self._links[number]
@@ -201,6 +207,30 @@ class Links:
         if symbol not in self.placement.partitions:
             await self._refresh()
         return self.of_symbol(symbol)
+
+    async def require_aware(self, link: Link) -> None:
+        """Raise ApiError if the partition may trade only because home's halt has not arrived."""
+        if link.number in self._unaware:
+            await self.ask_for_unaware()
+        if link.number in self._unaware:
+            detail = (
+                f"partition {link.number} takes only cancels, until it has compared its data with "
+                f"partition {HOME}: send this request again later"
+            )
+            raise ApiError(Code.EXCHANGE_AWAY, detail, reason=AWAY, headers=_RETRY)
+
+    async def ask_for_unaware(self) -> None:
+        with suppress(TimeoutError, ValueError):
+            async with asyncio.timeout(DOUBT_S), self._asking_home:
+                if self._unaware:
+                    status = await catalog.STATUS.query(self._links[HOME].query)
+                    self._unaware &= {*status.get("lost_history", {}).get("uncompared", ())}
+
+    async def follow_unaware(self) -> None:
+        """Ask until none is left, so that later orders do not depend on home."""
+        while self._unaware:
+            await asyncio.tasks.sleep(_ASK_AGAIN_S)
+            await self.ask_for_unaware()
 
     async def divide(self, symbols: Collection[str]) -> dict[Link, list[str]]:
         """These symbols by their partitions."""

@@ -109,7 +109,7 @@ class PartitionedWebGateway(WebGateway):
 
     async def on_caught_up(self) -> None:
         await asyncio.wait(self._opening, timeout=_START_S)
-        await self._site.follow_instruments()
+        await self._site.follow_partitions()
         await super().on_caught_up()
 
     def _on_partition_state(self, number: int, state: ConnectionState) -> None:
@@ -225,10 +225,12 @@ class PartitionedWebSite(WebSite):
         old_lists = OldLists(journal, post_trade)
         return Link(entry, accounts, old_lists, post_trade, MarketData(own.marketdata))
 
-    async def follow_instruments(self) -> None:
-        """Learn the partition of each instrument, now and until the gateway stops."""
+    async def follow_partitions(self) -> None:
+        """Learn the partition of each instrument and what it may take, now and from now on."""
         await self.links.placement.refresh()
-        for work in (self.links.placement.follow, *(x.watch for x in self._statuses.states)):
+        await self.links.ask_for_unaware()
+        of_links = self.links.placement.follow, self.links.follow_unaware
+        for work in (*of_links, *(x.watch for x in self._statuses.states)):
             self._watching.append(task := asyncio.create_task(work()))
             task.add_done_callback(report_failure)
 

@@ -74,6 +74,7 @@ class PartitionedTrading(Trading):
         self, account: str, wanted: OrderRequest, name: str | None, memo: bytes = b""
     ) -> Entered:
         link = await self._links.find(wanted.symbol)
+        await self._links.require_aware(link)
         with self._using(link, account, name):
             return await link.trading.enter(account, wanted, name, memo)
 
@@ -90,6 +91,7 @@ class PartitionedTrading(Trading):
         memo: bytes = b"",
     ) -> Entered:
         link, values = await self._links.find(symbol), (account, symbol, quantity, percent, name)
+        await self._links.require_aware(link)
         with self._using(link, account, name):
             return await link.trading.close_position(
                 *values, side=side, time_in_force=time_in_force, memo=memo
@@ -99,6 +101,7 @@ class PartitionedTrading(Trading):
         self, account: str, key: int, change: OrderChange, name: str | None = None, version: int = 0
     ) -> Order:
         link = self._links.of_number(key)
+        await self._links.require_aware(link)
         with self._using(link, account, name):
             return await link.trading.change(account, key, change, name, version)
 

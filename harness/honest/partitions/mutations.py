@@ -84,7 +84,7 @@ _HARMFUL: Final = (
     Mutation(
         "restores: halt the market",
         "a canceled order trades before its owner can reach it",
-        *in_its_code(lost_history.hold, "if halts:", "if False:"),
+        *in_its_code(lost_history.hold, "if halts:", "if halts := False:"),
         noticed_by=Promise.STOPPED,
     ),
 )

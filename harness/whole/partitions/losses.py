@@ -189,7 +189,9 @@ async def restore_a_partition(
                 await each.rejoin(part)
         await world.until_relayed()
         await part.operate("recovery confirm-restore --yes --leave-out all")
-        await _end_the_call(part)
+        await world.until_relayed()
+        for halted in [part] if part.number else world.parts:
+            await _end_the_call(halted)
         await world.until_relayed()
         world.is_in_doubt = False
         world.mornings += 1
