@@ -13,7 +13,7 @@ from typing import Any, Final, NamedTuple
 from replicated_exchange.cluster.gaps import SHARD_NUMBERS
 from replicated_exchange.matching.types import BUY
 from replicated_exchange.oms.accounts.corporate_action_entitlements import ActionKind
-from replicated_exchange.oms.accounts.limits import Status
+from replicated_exchange.oms.accounts.limits import Scope, Status
 from replicated_exchange.oms.commands import Command, CommandKind, as_tuples
 from replicated_exchange.oms.events import (
     AccountBooked,
@@ -57,6 +57,7 @@ KINDS: Final = frozenset(
     """.split()  # noqa: SIM905
 )
 _HALTS: Final = TradingState.HALTED, TradingState.EMERGENCY_CLOSED
+STATUS_COMMANDS: Final = CommandKind.SET_STATUS, CommandKind.SET_STATUS_AS_FIRM
 _MARKET: Final = "market"
 _ABANDONED: Final = (
     "an earlier history went on after it, as after a rehearsal: leave it out, and repeat it by "
@@ -440,9 +441,11 @@ def _controls(
     present history stands, whether it repeats the restriction or ends it."""
     items: dict[tuple[Any, ...], Item] = {}
     decisions = [*commands, *_without_operator(events, is_lost)]
+    decisions += _other_statuses([each for each in events if is_lost(each.event_seq)], decisions)
     for found, command in sorted(decisions, key=lambda each: each[0].event_seq):
         key, symbol, subject = _meaning(command)
-        if not key or (found.event_seq > SHARD_NUMBERS and not symbol):
+        is_further = found.event_seq > SHARD_NUMBERS
+        if not key or (is_further and not symbol and command[0] not in STATUS_COMMANDS):
             continue  # a further partition gets it from home again
         is_whole_market = key == (_MARKET, "")
         for each in [k for k in items if k[0] == _MARKET] if is_whole_market else [key]:
@@ -453,6 +456,23 @@ def _controls(
         if subject and is_lost(found.event_seq):
             items[key] = _item(found, subject, command_text(command), command=command)
     return items.values()
+
+
+def _other_statuses(
+    lost: Iterable[Found], commands: Iterable[tuple[Found, Command]]
+) -> list[tuple[Found, Command]]:
+    """The statuses that a breach or another partition has set. That of everybody in one instrument
+    belongs to a corporate action."""
+    given = {(f.time_ns, *one[1:4]) for f, one in commands if one and one[0] in STATUS_COMMANDS}
+    others: list[tuple[Found, Command]] = []
+    for found in (each for each in lost if each.event[0] == EventKind.STATUS_SET):
+        event = decode(found.event)
+        party = event.scope, event.name, event.symbol
+        is_of_action = event.scope == Scope.EVERYBODY and event.symbol
+        if (found.time_ns, *party) not in given and not is_of_action:
+            kind = CommandKind.SET_STATUS_AS_FIRM if event.by_firm else CommandKind.SET_STATUS
+            others.append((found, (int(kind), *party, event.status)))
+    return others
 
 
 def _meaning(command: Command) -> tuple[tuple[Any, ...], str, Subject | None]:

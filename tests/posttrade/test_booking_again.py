@@ -328,3 +328,22 @@ async def test_status_warns_of_a_loss_that_nothing_waits_for(tmp_path, monkeypat
         await asyncio.sleep(2)
         assert "NOTHING WAITS" not in (await exchange.command("status")).stdout
         assert gained(exchange) == -5_000
+
+
+async def test_halts_that_no_command_at_home_has_caused_are_repeated(tmp_path):
+    async with embedded_exchange(tmp_path / "x", partitions=2) as exchange:
+        home = exchange.partitions[0]
+        for session, side in (("CLIENT1", 1), ("CLIENT2", 2)):
+            order = Kind.ENTER_ORDER, session, 1, "", "A", "AAPL", side, 2, 0, 30, 100 * UNIT
+            await admin.submit(node_addresses(home.config), order, tls=client_tls(home.config))
+        await run(exchange, f"backup {tmp_path}/b")
+        await run(exchange, "risk set ACC1 --max-net-value 100 --breach-action kill")
+        await asyncio.sleep(2)
+        await asyncio.gather(*(each.kill() for each in home.running.values()))
+        await exchange.command("risk", "kill-switch", "--account", "ACC3")
+        await restore(exchange, tmp_path / "b")
+        facts = await exchange.verb(*CONFIRM, "--yes")
+        assert [*map(standings, facts["partitions"])] == [["done"], ["done"]]
+        for own in exchange.partitions:
+            parties = own.leader_now().state.statuses.parties()
+            assert {name for _, name, _ in parties} == {"ACC1", "ACC3"}

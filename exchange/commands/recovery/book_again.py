@@ -24,6 +24,7 @@ from replicated_exchange.exchange.lost_events.copies import (
 )
 from replicated_exchange.exchange.lost_events.effects import (
     KINDS,
+    STATUS_COMMANDS,
     Found,
     Item,
     items_in,
@@ -33,6 +34,7 @@ from replicated_exchange.exchange.lost_events.effects import (
 )
 from replicated_exchange.exchange.lost_events.listing import Undone
 from replicated_exchange.oms.commands import CommandKind
+from replicated_exchange.oms.events import EventKind
 from replicated_exchange.oms.operators.lost_payments import (
     NO_ORDERS,
     ROWS_MAX,
@@ -44,6 +46,8 @@ from replicated_exchange.oms.queries import catalog
 
 _LOOKED_AT: Final = 200
 """A reader does not get every event, so the search for a time looks at several."""
+_TOGETHER_NS: Final = 10**9
+"""A halt that is given to all partitions reaches them within this time."""
 _UNKNOWN: Final = (
     "the nodes have deleted events since the loss, so it may have been repeated: check that, and "
     "repeat it by hand"
@@ -59,7 +63,7 @@ def _in_parts(rows: Sequence[T]) -> Iterator[tuple[T, ...]]:
 
 class Rebooking:
     """What some `gaps` of one partition have undone. `undone` has the present standing of each
-    item. `coming` are the accounts that home is to add again. Raises Unreachable, NoQuorum and
+    item. A further partition gets that of `home`, if any. Raises Unreachable, NoQuorum and
     ClientRefused."""
 
     def __init__(
@@ -68,9 +72,9 @@ class Rebooking:
         gaps: Sequence[Gap],
         places: Places,
         cause: str,
-        coming: Collection[str],
+        home: Rebooking | None,
     ) -> None:
-        self._config = config
+        self._config, self._home = config, home
         self._all_gaps, self._loss = system.run(self._locate(gaps))
         shared = system.run(self._widen()) if cause == "release" else ()
         present = [
@@ -85,7 +89,7 @@ class Rebooking:
         self._read, self._has_all = gaps[0].resumed - 1, True
         self._answers: dict[int, str] = {}
         """The standing of each item whose command the nodes have refused."""
-        self.undone = self._compared(coming)
+        self.undone = self._compared(_accounts_to_add(home.undone.items) if home else ())
 
     async def _locate(self, gaps: Sequence[Gap]) -> tuple[Gaps, Loss]:
         nodes, kept, known = event_reader(self._config, None), gaps[0].kept, (0, 0)
@@ -125,9 +129,29 @@ class Rebooking:
             system.run(self._read_present())
             events = sorted([*self._lost, *self._present], key=lambda each: each.event_seq)
             items = self._with_accounts(items_in(events, self._is_lost, self._abandoned))
-            added = () if coming is None else {*coming, *accounts_to_add(items)}
+            items = [each for each in items if not self._is_left_to_home(each)]
+            added = () if coming is None else {*coming, *_accounts_to_add(items)}
             items = self._with_standings(items, {*map(no_account, added)})
         return Undone(_with_reversals(items), self._copies, self._loss)
+
+    def _is_for_all(self, item: Item) -> bool:
+        """Whether this is a further partition, and the item a status that holds in all."""
+        is_status = item.command and item.command[0] in STATUS_COMMANDS
+        return bool(self._config.partition and is_status and not item.command[3])
+
+    def _is_left_to_home(self, item: Item) -> bool:
+        """Home passes each status on, unless it was away from then until its own loss."""
+        if not self._is_for_all(item):
+            return False
+        return self._home is None or self._home.has_status(item.command[1:4], item.time_ns)
+
+    def has_status(self, party: Sequence[object], since_ns: int) -> bool:
+        """Whether the party's status was set at that time or later."""
+        return any(
+            tuple(each.event[2:5]) == party and each.time_ns >= since_ns - _TOGETHER_NS
+            for each in chain(self._lost, self._present)
+            if each.event[0] == EventKind.STATUS_SET
+        )
 
     def _with_accounts(self, items: list[Item]) -> list[Item]:
         """An account that is older than the loss has its first deposit, as one that a released
@@ -225,7 +249,8 @@ class Rebooking:
             command = int(CommandKind.BOOK_AGAIN), *tables
             waiting += proposals_in(act(self._config, command, only=self._config.partition))
         for item in (each for each in due if each.command):
-            events = act(self._config, item.command)
+            config = self._config.of_partition(0) if self._is_for_all(item) else self._config
+            events = act(config, item.command)
             if (result := result_of(events)).outcome != Outcome.REFUSED:
                 waiting += proposals_in(events)
             else:
@@ -236,7 +261,7 @@ class Rebooking:
         return [each.event_seq for each in due if each.event_seq in done], waiting
 
 
-def accounts_to_add(items: Sequence[Item]) -> list[str]:
+def _accounts_to_add(items: Sequence[Item]) -> list[str]:
     return [each.new_account for each in items if each.new_account and each.is_open]
 
 

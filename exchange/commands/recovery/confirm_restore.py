@@ -153,7 +153,6 @@ def _turns(
     """Read all copies. A path that has none is a mistake, which must not pass for an empty list."""
     from replicated_exchange.exchange.backups.containers import as_folder
     from replicated_exchange.exchange.backups.manifest import BackupError
-    from replicated_exchange.exchange.commands.recovery.book_again import accounts_to_add
     from replicated_exchange.exchange.lost_events.copies import SINGLE_FILES, Places
 
     with reraised(BackupError, Failed), ExitStack() as stack:
@@ -161,8 +160,7 @@ def _turns(
         folders = [stack.enter_context(as_folder(each, keys_in(key), None)) for each in paths]
         places, (*others, home) = Places(folders, data_folders, key), home_last(config)
         last = _Turn(home, places)
-        coming = accounts_to_add(last.rebooking.undone.items) if last.rebooking else []
-        turns = [*(_Turn(each, places, coming) for each in others), last]
+        turns = [*(_Turn(each, places, last) for each in others), last]
     lists = [each.rebooking.undone for each in turns if each.rebooking]
     for path, folder in zip(named, folders, strict=True) if lists else ():
         copies = [each for undone in lists for each in undone.copies if each.is_in(folder)]
@@ -226,7 +224,7 @@ class _Turn:
     """The steps for one partition. The list is that of its unconfirmed losses, or else of its
     latest one, of which a copy may turn up later."""
 
-    def __init__(self, config: Config, places: Places, coming: Sequence[str] = ()) -> None:
+    def __init__(self, config: Config, places: Places, home: _Turn | None = None) -> None:
         from replicated_exchange.exchange.commands.recovery.book_again import Rebooking
 
         self.config = config
@@ -234,12 +232,15 @@ class _Turn:
         held = status.get("lost_history", {})
         losses = system.run(event_reader(config, None).gaps())
         self._latest = [gap for gap in losses if gap.kept or not config.partition][-1:]
-        self.gaps = {Gap(*each) for each in held.get("unconfirmed", ())}
+        self.gaps: set[Gap] = {Gap(*each) for each in held.get("unconfirmed", ())}
         if unheld := status.get("unheld_loss"):
             self.gaps.add(Gap(*unheld))
         listed = sorted(self.gaps) or self._latest
         cause = held.get("cause", "")
-        self.rebooking = Rebooking(config, listed, places, cause, coming) if listed else None
+        of_home = home.rebooking if home and home.gaps else None
+        self.rebooking: Rebooking | None = (
+            Rebooking(config, listed, places, cause, of_home) if listed else None
+        )
         self.booking = self.rebooking
         """None if this run only shows the list."""
         self.is_confirmed = not self.gaps
