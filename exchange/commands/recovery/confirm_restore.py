@@ -14,7 +14,7 @@ from replicated_exchange.cluster.confirmed_losses import confirming_reason
 from replicated_exchange.cluster.errors import ClientRefused
 from replicated_exchange.cluster.gaps import SHARD_NUMBERS, Gap
 from replicated_exchange.cluster.machine import system
-from replicated_exchange.exchange import streams
+from replicated_exchange.exchange import pairs, streams
 from replicated_exchange.exchange.commands.nodes import (
     act_or_fail,
     ask_one,
@@ -34,7 +34,7 @@ from replicated_exchange.exchange.commands.partition_turns import facts_of_each,
 from replicated_exchange.exchange.commands.records.events import event_reader
 from replicated_exchange.exchange.commands.recovery.backup import EXISTING, key_option, keys_in
 from replicated_exchange.exchange.config.file import Config
-from replicated_exchange.exchange.config.process_table import POST_TRADE
+from replicated_exchange.exchange.config.process_table import FIX, OUCH, POST_TRADE, WEB
 from replicated_exchange.exchange.output import counted, joined, report, say, wants_json, warn
 from replicated_exchange.exchange.records.posttrade_status import post_trade_status
 from replicated_exchange.oms.operators.confirmations import CONFIRMING
@@ -127,6 +127,8 @@ def confirm_restore(
         for turn in turns:
             turn.choose_to_book(left_out, is_requested=is_requested)
             turn.look_at_destinations(force=force)
+        if any(each.is_halted for each in turns):
+            _warn_of_gateways(config)
         due = [each for each in turns if each.gaps or each.has_work(left_out)]
         if not force and _ALL not in leave_out:
             _check_read(due)
@@ -202,6 +204,21 @@ def _check_booked(turns: Sequence[_Turn]) -> None:
         )
 
 
+def _warn_of_gateways(config: Config) -> None:
+    """The call is of no use to a member whose gateway is down. It is only a warning, because this
+    machine may not reach a gateway that members do."""
+    for own in config.all_partitions():
+        gateways = [each for each in own.processes() if each.kind in (FIX, OUCH, WEB)]
+        reasons = system.run(pairs.reasons_of(own, gateways))
+        for each in gateways:
+            if not (each.is_spare or pairs.is_served(own, each, reasons)):
+                warn(
+                    f"{own.full_name(each.name)} is not ready ({reasons[each.name]}), so its "
+                    "members may be unable to cancel before the market reopens. Start it, or run "
+                    "`exchange market halt`"
+                )
+
+
 def _ask(turns: Sequence[_Turn], left_out: set[int], *, yes: bool) -> None:
     if any(each.destinations or each.unknown for each in turns):
         streams.echo(
@@ -230,6 +247,7 @@ class _Turn:
         self.config = config
         status = ask_one(config, catalog.STATUS)
         held = status.get("lost_history", {})
+        self.is_halted = bool(held.get("halted") and held.get("unconfirmed"))
         losses = system.run(event_reader(config, None).gaps())
         self._latest = [gap for gap in losses if gap.kept or not config.partition][-1:]
         self.gaps: set[Gap] = {Gap(*each) for each in held.get("unconfirmed", ())}

@@ -12,6 +12,7 @@ from replicated_exchange.cluster.machine import system
 from replicated_exchange.exchange import streams
 from replicated_exchange.exchange.backups import replacing
 from replicated_exchange.exchange.backups.destinations import announce_takeover, takeover_of
+from replicated_exchange.exchange.backups.holdings import answering_nodes
 from replicated_exchange.exchange.backups.later_history import lost_by_restore, told_by_witness
 from replicated_exchange.exchange.backups.manifest import BackupError, Manifest, load_state
 from replicated_exchange.exchange.backups.partitions import backups_for, restoring_together
@@ -98,9 +99,10 @@ def _restore_all(config: Config, restores: Sequence[_Restore], request: Request)
     partitions = [each.present for each in restores]
     replaces = request.replace or any(each.is_occupied for each in restores)
     is_running = any(each.is_running for each in restores)
-    starts = request.start
+    starts, stopped = request.start, _stopped_partitions(config)
     if starts is None:
-        starts = replaces and system.owns_process() and replacing.has_one_machine(partitions)
+        can_start = system.owns_process() and replacing.has_one_machine(partitions)
+        starts = replaces and can_start and not stopped
     if starts and not system.owns_process():
         raise Failed("--start: an embedded exchange is started by its program. Leave it out")
     if replaces:
@@ -135,7 +137,15 @@ def _restore_all(config: Config, restores: Sequence[_Restore], request: Request)
             problem = f"the restore is complete, so continue with {_starting(config)}, but {error}"
             raise ExitWith(error.code, problem) from error
     facts = facts_of_each(config, {number: facts for number, (facts, _) in done.items()})
-    report({**facts, "started": starts}, _next_step(config, has_started=starts))
+    report({**facts, "started": starts}, _next_step(config, stopped, has_started=starts))
+
+
+def _stopped_partitions(config: Config) -> list[int]:
+    """Beside the one that is restored alone. It cannot become ready without them."""
+    if named_partition() is None:
+        return []
+    others = (each for each in config.all_partitions() if each.partition != config.partition)
+    return [each.partition for each in others if not answering_nodes(each)]
 
 
 def _announce(restores: Sequence[_Restore]) -> None:
@@ -153,13 +163,19 @@ def _announce(restores: Sequence[_Restore]) -> None:
         )
 
 
-def _next_step(config: Config, *, has_started: bool) -> str:
+def _next_step(config: Config, stopped: Sequence[int], *, has_started: bool) -> str:
     confirming = f"`{program()} recovery confirm-restore{config_words(config)}`"
     held = f"stays halted, and pays nothing out, until you run {confirming}"
     if config.partitions and named_partition() == 0:
         held += ". The markets of the other partitions halt with it"
     if has_started:
         return f"It runs now, but {held}"
+    if stopped:
+        return (
+            f"No node of partition {joined(stopped)} answers. Restore each partition that still "
+            f"needs it, and then start them, as with `{program()} up --detach"
+            f"{config_words(config)}`. This one {held}"
+        )
     return f"Start it, as with {_starting(config)}. It {held}"
 
 
