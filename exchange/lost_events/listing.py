@@ -47,7 +47,7 @@ class Undone(NamedTuple):
             yield (
                 f"NO COPY is known to have all that followed {_end_text(end, zone)}. Compare the "
                 "time after it with the bank, the venues and the KYC provider BEFORE any payout, "
-                "or give `exchange recovery confirm-restore` a copy with --from."
+                "or give `exchange recovery confirm-restore` a copy with --copy."
             )
 
     def unread_logs(self) -> list[str]:

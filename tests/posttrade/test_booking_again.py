@@ -104,11 +104,11 @@ async def test_each_kind_of_copy_shows_its_part_and_says_where_it_ends(tmp_path,
         amounts = ["1.00", "2.00", "4.00", "8.00"]
         if not store.postgres:
             assert await listed() == (amounts[:1], 1)
-            assert await listed("--from", later) == (amounts[:2], 1)
-            assert await listed("--from", next(volume.rglob("store.db"))) == (amounts[:3], 1)
+            assert await listed("--copy", later) == (amounts[:2], 1)
+            assert await listed("--copy", next(volume.rglob("store.db"))) == (amounts[:3], 1)
         assert await listed("--include", volume) == (amounts, 0)
         (tmp_path / "empty").mkdir()
-        assert "no data" in await exchange.refusal(*CONFIRM, "--yes", "--from", tmp_path / "empty")
+        assert "no data" in await exchange.refusal(*CONFIRM, "--yes", "--copy", tmp_path / "empty")
 
         assert "NO COPY is known to have all" in await exchange.output(*CONFIRM, "--yes")
         assert gained(exchange) == (7 if store.postgres else 1)
@@ -116,7 +116,7 @@ async def test_each_kind_of_copy_shows_its_part_and_says_where_it_ends(tmp_path,
         assert await listed() == (amounts[: 3 if store.postgres else 1], 1)
         for path in volume.rglob("events/*"):  # the journals have the same
             path.write_bytes(b"damaged")
-        await exchange.verb(*CONFIRM, "--yes", "--from", volume)
+        await exchange.verb(*CONFIRM, "--yes", "--copy", volume)
         assert gained(exchange) == 15
 
 

@@ -64,7 +64,7 @@ def _events_or_all(_: click.Context, __: click.Parameter, said: Sequence[str]) -
 @acting_verb(cli, "recovery confirm-restore", "exchange recovery confirm-restore")
 @click.option("--list", "only_lists", is_flag=True, help="Only show what was undone.")
 @click.option(
-    "--from",
+    "--copy",
     "named",
     type=EXISTING,
     multiple=True,
@@ -112,7 +112,7 @@ def confirm_restore(
     findings that any copy shows, asks, and repeats each of them once. Then the market reopens, and
     payouts, routers and the destinations of the post-trade process continue. Run it only on the
     real exchange, never in a rehearsal. For a loss that is confirmed already, --yes repeats nothing
-    without --from. See docs/reference/restores.md.
+    without --copy. See docs/reference/restores.md.
     """
     _check_site(config)
     with reraised(ClientRefused, Failed):
@@ -168,7 +168,7 @@ def _turns(
         copies = [each for undone in lists for each in undone.copies if each.is_in(folder)]
         if not any(each.spans or not each.problem for each in copies):
             found = copies[0].problem if copies else "no data of this exchange's history is there"
-            raise Failed(f"--from {path}: {found}. Name another copy. Nothing was confirmed")
+            raise Failed(f"--copy {path}: {found}. Name another copy. Nothing was confirmed")
     return turns
 
 
@@ -287,7 +287,7 @@ class _Turn:
         if not is_requested:
             text += (
                 ". Nothing of this list is repeated or left out: for that, run the command again "
-                "without --yes, or with --from"
+                "without --yes, or with --copy"
             )
         if self.has_work(left_out):
             warn(self.config.labelled(text))
