@@ -322,10 +322,10 @@ def _take_sessions(
 
 
 def doubt_sessions(state: ExchangeState) -> None:
-    """Home has a new history, which may lack any session. O(sessions)."""
-    if state.rules.partitions_record_losses:
-        names = (each.name for each in state.sessions.values() if each.open_orders)
-        state.lost_history.unlisted = dict.fromkeys(sorted(names))
+    """Home was restored or released, and may lack any session. A mere start with empty disks is no
+    such loss, because a restore may still bring everything back. O(sessions)."""
+    names = (each.name for each in state.sessions.values() if each.open_orders)
+    state.lost_history.unlisted = dict.fromkeys(sorted(names))
 
 
 def cancel_for_lost_sessions(state: ExchangeState) -> list[Event]:

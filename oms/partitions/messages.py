@@ -190,14 +190,13 @@ def take_messages(state: ExchangeState, command: Command) -> list[Event]:
         state.lost_history.elsewhere.pop(source, None)
         if peer.since_ns:
             partitions.post(Topic.EARLIER_HISTORY, to=[source])
-            if source == HOME:
-                doubt_sessions(state)
         events += _follow_history(state, partitions, peer, since_ns)
     # A page behind the cursor was read for the part of this log that a restore has lost.
     if after > peer.taken or _is_founding(state):
         return events
     starts_with_halt = bool(messages) and messages[0][1] == Topic.HALT_FOR_LOSS
     if starts_with_halt and not peer.taken and state.rules.partitions_record_losses:
+        doubt_sessions(state)
         _take(state, source, Topic.HALT_FOR_LOSS, "", messages[0][3], events)
     room = room_of_a_command(state)
     for version, topic, name, value in messages:

@@ -256,6 +256,24 @@ def test_only_the_orders_of_a_session_that_home_has_lost_are_canceled(account, i
     exchange.check()
 
 
+@pytest.mark.parametrize("is_released", [False, True])
+def test_empty_disks_at_home_cancel_the_orders_of_its_accounts_only_at_the_release(is_released):
+    exchange = Partitioned(FUNDED)
+    added = (("CAT", "G", 1_000, 10**10),), (("NEW", "CAT"),), (("CAT", 1, 3_000 * UNIT),)
+    assert exchange.operate(0, Kind.ADD_REFERENCE_DATA, (), *added) == ""
+    exchange.order("NEW", "NVDA", BUY, 3, 100)
+    backup = exchange.backup(0)
+    exchange.found(0)
+    exchange.relay()
+    assert len(exchange.state(1).sessions["NEW"].open_orders) == 1
+    if is_released:
+        assert exchange.operate(0, Kind.RELEASE_PARTITION) == ""
+    else:
+        lose(exchange, backup=backup)
+    exchange.relay()
+    assert len(exchange.state(1).sessions["NEW"].open_orders) == (not is_released)
+
+
 # --- money ---
 
 
