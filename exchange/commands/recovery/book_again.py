@@ -89,7 +89,7 @@ class Rebooking:
         self._read, self._has_all = gaps[0].resumed - 1, True
         self._answers: dict[int, str] = {}
         """The standing of each item whose command the nodes have refused."""
-        self.undone = self._compared(_accounts_to_add(home.undone.items) if home else ())
+        self.undone: Undone = self._compared(_accounts_to_add(home.undone.items) if home else ())
 
     async def _locate(self, gaps: Sequence[Gap]) -> tuple[Gaps, Loss]:
         nodes, kept, known = event_reader(self._config, None), gaps[0].kept, (0, 0)
