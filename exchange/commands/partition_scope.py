@@ -1,5 +1,5 @@
 """What --partition means for each verb, and how a verb ends that has not reached all partitions.
-None of it applies to an exchange with one partition. See docs/reference/partitions.md."""
+None of it applies to an exchange with one partition. See docs/operate/partitions.md."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Operator commands for one of several partitions. See docs/reference/partitions.md."""
+"""Operator commands for one of several partitions. See docs/operate/partitions.md."""
 
 from __future__ import annotations
 

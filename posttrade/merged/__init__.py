@@ -1,1 +1,1 @@
-"""The answers of the stores of all partitions as one (docs/reference/partitions.md)."""
+"""The answers of the stores of all partitions as one (docs/operate/partitions.md)."""

@@ -1,4 +1,4 @@
-"""Circuit breakers and indices over several partitions (docs/reference/partitions.md)."""
+"""Circuit breakers and indices over several partitions (docs/operate/partitions.md)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Limits of accounts and firms, and turnover for surveillance (docs/reference/partitions.md)."""
+"""Limits of accounts and firms, and turnover for surveillance (docs/operate/partitions.md)."""
 
 from __future__ import annotations
 

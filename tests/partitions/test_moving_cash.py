@@ -1,4 +1,4 @@
-"""Cash follows demand between the parts of an account (docs/reference/partitions.md)."""
+"""Cash follows demand between the parts of an account (docs/operate/partitions.md)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Stops spread from any partition, and only home ends them (docs/reference/partitions.md)."""
+"""Stops spread from any partition, and only home ends them (docs/operate/partitions.md)."""
 
 from __future__ import annotations
 

@@ -237,7 +237,7 @@ class Links:
         elif code not in _AFTER_RESTORE:
             text = (
                 "partition %d stays unavailable to common sessions while it refuses this gateway: "
-                "%s. See docs/reference/partitions.md, FIX"
+                "%s. See docs/operate/partitions.md, FIX"
             )
             logger.error(text, link.number, old.refusal)
             pause_s, link.pause_s = link.pause_s, min(4 * link.pause_s, _REFUSED_S)

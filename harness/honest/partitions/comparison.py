@@ -30,7 +30,7 @@ LATER_S: Final = 3
 
 
 class Difference(StrEnum):
-    """The rows of "Differences from one partition" in docs/reference/partitions.md that a story
+    """The rows of "Differences from one partition" in docs/operate/partitions.md that a story
     can meet."""
 
     LATER = "the time of a call"

@@ -70,7 +70,7 @@ def test_the_comparison_counts_an_allowed_difference_and_still_sees_the_next_one
 
 
 def test_the_manual_lists_each_allowed_difference():
-    page = (Path(__file__).parents[3] / "docs/reference/partitions.md").read_text()
+    page = (Path(__file__).parents[3] / "docs/operate/partitions.md").read_text()
     assert [each for each in Difference if f"\n| {each} |" not in page] == []
 
 
