@@ -445,9 +445,10 @@ def _controls(
     for found, command in sorted(decisions, key=lambda each: each[0].event_seq):
         key, symbol, subject = _meaning(command)
         is_further = found.event_seq > SHARD_NUMBERS
-        if not key or (is_further and not symbol and command[0] not in STATUS_COMMANDS):
-            continue  # a further partition gets it from home again
         is_whole_market = key == (_MARKET, "")
+        is_own = symbol or is_whole_market or (key and command[0] in STATUS_COMMANDS)
+        if not key or (is_further and not is_own):
+            continue  # a further partition gets it from home again
         for each in [k for k in items if k[0] == _MARKET] if is_whole_market else [key]:
             if each in items and not is_lost(found.event_seq):
                 items[each] = items[each]._replace(standing=Standing.DONE)
@@ -456,6 +457,17 @@ def _controls(
         if subject and is_lost(found.event_seq):
             items[key] = _item(found, subject, command_text(command), command=command)
     return items.values()
+
+
+def concerns_the_market(command: Command) -> bool:
+    """Whether it halts, opens, resumes or closes all instruments."""
+    return _meaning(command)[0] == (_MARKET, "")
+
+
+def market_decisions(events: Iterable[Found]) -> Iterator[int]:
+    """The times at which such commands have taken effect."""
+    done = _carried_out(events, lambda _: True)
+    return (found.time_ns for found, command in done if concerns_the_market(command))
 
 
 def _other_statuses(

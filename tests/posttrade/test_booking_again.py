@@ -347,3 +347,21 @@ async def test_halts_that_no_command_at_home_has_caused_are_repeated(tmp_path):
         for own in exchange.partitions:
             parties = own.leader_now().state.statuses.parties()
             assert {name for _, name, _ in parties} == {"ACC1", "ACC3"}
+
+
+@pytest.mark.parametrize("is_resumed", [False, True])
+async def test_a_halt_of_the_market_without_home_is_repeated_unless_it_ended(tmp_path, is_resumed):
+    async with embedded_exchange(tmp_path / "x", partitions=2) as exchange:
+        home = exchange.partitions[0]
+        await run(exchange, f"backup {tmp_path}/b")
+        await asyncio.gather(*(each.kill() for each in home.running.values()))
+        await exchange.command("market", "halt")
+        if is_resumed:
+            await exchange.start_only(*(each.name for each in home.config.processes()))
+            await exchange.catch_up()
+            await run(exchange, "market resume")
+        await restore(exchange, tmp_path / "b")
+        await exchange.verb(*CONFIRM, "--yes")
+        for own in exchange.partitions:
+            listings = own.leader_now().state.listings.values()
+            assert {each.is_held for each in listings} == {not is_resumed}

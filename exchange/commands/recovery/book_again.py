@@ -27,7 +27,9 @@ from replicated_exchange.exchange.lost_events.effects import (
     STATUS_COMMANDS,
     Found,
     Item,
+    concerns_the_market,
     items_in,
+    market_decisions,
     matters,
     opened_account,
     with_repetitions,
@@ -135,15 +137,24 @@ class Rebooking:
         return Undone(_with_reversals(items), self._copies, self._loss)
 
     def _is_for_all(self, item: Item) -> bool:
-        """Whether this is a further partition, and the item a status that holds in all."""
+        """Whether this is a further partition, and the item a restriction that holds in all."""
         is_status = item.command and item.command[0] in STATUS_COMMANDS
-        return bool(self._config.partition and is_status and not item.command[3])
+        is_common = (is_status and not item.command[3]) or concerns_the_market(item.command)
+        return bool(self._config.partition and is_common)
 
     def _is_left_to_home(self, item: Item) -> bool:
         """Home passes each status on, unless it was away from then until its own loss."""
         if not self._is_for_all(item):
             return False
+        if self._home is not None and concerns_the_market(item.command):
+            return self._home.has_market_decision(item.time_ns)
         return self._home is None or self._home.has_status(item.command[1:4], item.time_ns)
+
+    def has_market_decision(self, since_ns: int) -> bool:
+        """Whether the state of the whole market was set at that time or later."""
+        system.run(self._read_present())
+        times = market_decisions(chain(self._lost, self._present))
+        return any(each >= since_ns - _TOGETHER_NS for each in times)
 
     def has_status(self, party: Sequence[object], since_ns: int) -> bool:
         """Whether the party's status was set at that time or later."""
