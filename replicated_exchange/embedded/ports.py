@@ -37,8 +37,9 @@ LAST_NODE: Final = 8
 """Nodes that are added while the exchange runs continue the ports of the first three."""
 LOCK_PATH: Final = Path(tempfile.gettempdir()) / f"exchange-ports-{os.getuid()}"
 """Chosen on import, because a test may name another temporary folder."""
-RESERVED_MAX: Final = 1_000
-"""A process keeps only its latest reservations, so that a long run does not use up all ports."""
+RESERVED_MAX: Final = 500
+"""A process keeps only its latest reservations, so that a long run does not use up all ports.
+Eight partitions need about 400. Scattered reservations block many more shifts than they use."""
 _STEP: Final = 25_423
 """A prime above the number of shifts, so that its multiples visit each of them. Few shifts fit the
 ports of several partitions."""
