@@ -80,7 +80,7 @@ _MAY_END_WITH: Final[dict[int, tuple[tuple[str, Any, Any], ...]]] = {
     CommandKind.REPLACE_BY_LATE_ORDER: (("terms", _TERMS | None, None), _ORDER_ID, _MEMO),
     CommandKind.ENTER_NUMBERED_ORDER: (("terms", _TERMS, ()),),
     CommandKind.ADD_REFERENCE_DATA: (("funds", _FUNDS, ()),),
-    CommandKind.BOOK_AGAIN: (("cancels", tuple[tuple[int, int, str, str, int], ...], ()),),
+    CommandKind.BOOK_AGAIN: (("cancels", tuple[tuple[int, int, _NAME, _NAME, int], ...], ()),),
     CommandKind.ADJUST_CASH: (_REFERENCE, ("force", bool, False)),
     CommandKind.TRANSFER_ASSETS: (_REFERENCE, ("force", bool, False)),
     CommandKind.ADJUST_POSITIONS: (
