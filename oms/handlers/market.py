@@ -363,7 +363,7 @@ def end_day(state: ExchangeState, command: Command) -> list[Event]:
     if ended_ns and ended_ns <= state.partitions.day_ended_ns:
         return []
     events = _follow_operator(state, (stage(StageKind.END_DAY_NOW),))
-    if ended_ns:
+    if ended_ns and state.partitions.peers:  # a snapshot has nothing of a single partition
         state.partitions.actions[END_DAY] = (ended_ns,)
         state.trading_day.skip_if_ended(ended_ns)
     return events
