@@ -30,7 +30,7 @@ def check_can_replace(config: Config, running: Sequence[str], exchange_id: str) 
         raise BackupError(
             f"{joined(others)}: still running, and not under an `exchange up` that was typed on "
             "this machine. Nothing was stopped. Stop each where it was started, as with "
-            "`systemctl stop`, `docker compose stop` or `exchange down`, and repeat with --no-start"
+            "`systemctl stop`, `docker compose stop` or `exchange down`, and repeat with --no-up"
         )
 
 

@@ -54,7 +54,8 @@ from replicated_exchange.exchange.config.file import Config
     help="Stop the exchange, and set its data aside. Implied on a terminal without --yes.",
 )
 @click.option(
-    "--start/--no-start",
+    "--up/--no-up",
+    "start",
     default=None,
     help="Run `exchange up --detach` afterwards.  [default: if it replaces an exchange that has "
     "one machine]",
@@ -98,7 +99,7 @@ def restore_backup(
     is_whole = gateways and not (node or process)
     if (replace or start) and not is_whole:
         raise click.UsageError(
-            "--replace and --start concern all processes, so they exclude --node, --no-gateways "
+            "--replace and --up concern all processes, so they exclude --node, --no-gateways "
             "and --process. `exchange reset --for-restore` sets the data of this machine aside"
         )
     request = Request(

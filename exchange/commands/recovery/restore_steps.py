@@ -104,7 +104,7 @@ def _restore_all(config: Config, restores: Sequence[_Restore], request: Request)
         can_start = system.owns_process() and replacing.has_one_machine(partitions)
         starts = replaces and can_start and not stopped
     if starts and not system.owns_process():
-        raise Failed("--start: an embedded exchange is started by its program. Leave it out")
+        raise Failed("--up: an embedded exchange is started by its program. Leave it out")
     if replaces:
         replacing.check_room(config, sum(each.size() for each in restores))
     _announce(restores)
