@@ -197,10 +197,12 @@ async def up_ends_when_a_process_cannot_start(exchange: LocalExchange, folder: P
     assert "exited" in events
 
 
-async def a_second_up_on_the_folder_starts_nothing(exchange: LocalExchange) -> None:
-    await exchange.kill("node-1")
+async def a_second_up_starts_only_what_has_ended(exchange: LocalExchange) -> None:
+    before = {each.name: exchange.pid(each.name) for each in exchange.config.processes()}
     assert await command(exchange, "up") == (2, "")
-    assert exchange.pid("node-1") is None
+    await exchange.kill("node-1")
+    assert await command(exchange, "up") == (0, "node-1 was started again.\n")
+    assert [name for name, pid in before.items() if exchange.pid(name) != pid] == ["node-1"]
 
 
 async def a_gateway_started_by_hand_is_known_by_its_pid_file(exchange: LocalExchange) -> None:
@@ -223,9 +225,9 @@ async def test_nothing_starts_twice_and_a_killed_up_leaves_no_process(tmp_path: 
         assert all(exchange.pid(name) is not None for name in names)
         await a_second_node_on_the_same_folder_is_refused(exchange)
         await up_ends_when_a_process_cannot_start(exchange, tmp_path / "second")
-        await a_second_up_on_the_folder_starts_nothing(exchange)
+        await a_second_up_starts_only_what_has_ended(exchange)
         await a_gateway_started_by_hand_is_known_by_its_pid_file(exchange)
-        assert sum(exchange.pid(name) is not None for name in names) == len(names) - 2
+        assert sum(exchange.pid(name) is not None for name in names) == len(names) - 1
         exchange.up.kill()
         await wait_for(
             lambda: all(exchange.pid(name) is None for name in names), "every process has ended", 15
