@@ -281,7 +281,7 @@ def _check(state: ExchangeState, command: Command) -> None:
 
 def _book_again(state: ExchangeState, command: Command) -> list[Event]:
     """A row that is not open is skipped, so that it does not keep the others from their turn."""
-    _, rows, left_out, *_ = command
+    _, rows, left_out, _ = (*command, ()) if len(command) == 3 else command
     events: list[Event] = []
     for event_seq in left_out:
         state.payments.keep_reference(_left_out_key(event_seq), b"", 0)
