@@ -79,8 +79,8 @@ SYMBOLS: Final = Kind(keys.matching(_RANGE.pattern), 'FIRST-LAST, or ""', '"N-Z"
 
 @dataclass(frozen=True, slots=True)
 class PartitionSection:
-    """The [partitions](partitions.md) of an exchange that has several matching engines. `exchange
-    init --partitions` and `exchange partitions add` write these tables."""
+    """The [partitions](../operate/partitions.md) of an exchange that has several matching engines.
+    `exchange init --partitions` and `exchange partitions add` write these tables."""
 
     number: Annotated[int, Meta(ge=0, le=PARTITIONS_MAX - 1, examples=[1])] = -1
     """The partitions count from 0 in the order of their tables. Partition 0 is home."""

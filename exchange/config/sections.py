@@ -114,7 +114,7 @@ class Addresses:
     router_http: Address | None = None
     """HTTP of the [router](routing.md), for operators; "": that process does not run."""
     relay: Annotated[tuple[Address, ...], keys.GATEWAYS_OR_NONE] = ()
-    """HTTP of each relay of a [partition](partitions.md), for operators."""
+    """HTTP of each relay of a [partition](../operate/partitions.md), for operators."""
     posttrade: Address | None = None
     """HTTP of the post-trade process, for operators; "": that process does not run. `exchange init`
     writes "127.0.0.1:8095"."""

@@ -84,7 +84,10 @@ SECTIONS = {
     "exchange_ouch_": ("OUCH gateways", ""),
     "exchange_web_": ("Web gateways", UNTIMED),
     "exchange_router_": ("Order router", UNTIMED),
-    "exchange_relay_": ("Relays", f"Only [partitions](partitions.md) have relays. {UNTIMED}"),
+    "exchange_relay_": (
+        "Relays",
+        f"Only [partitions](../operate/partitions.md) have relays. {UNTIMED}",
+    ),
     "exchange_marketdata_": ("Market data", ""),
     "exchange_posttrade_": (
         "Post-trade process",
