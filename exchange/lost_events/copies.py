@@ -115,7 +115,7 @@ class Copy:
 
 
 class _Foreign(Exception):
-    """A place has another exchange, another partition, or the history of before a reset."""
+    """A place has another exchange, another partition, or a history from before a reset."""
 
 
 def copies_of(config: Config, loss: Loss, places: Places) -> list[Copy]:
