@@ -509,6 +509,34 @@ async def test_other_clients_of_an_exchange_with_partitions(tmp_path):
         assert members[0].news == members[1].news == ["Every symbol is closed in an emergency"]
 
 
+async def test_a_tied_session_beside_common_ones_takes_the_core_and_outlasts_a_crash(tmp_path):
+    path = new_embedded_exchange(tmp_path, partitions=2).config.source
+    line = "number = 0  # home\n"
+    path.write_text(path.read_text().replace(line, f'{line}sessions = ["CLIENT1"]\n'))
+    async with started(EmbeddedExchange(load(path))) as exchange:
+        member = Member(exchange)
+        await member.client.start()
+        await member.rest(*((f"R{n}", "AAPL") for n in range(5)))
+        before = entry(exchange).counters.compiled_in
+        leader = str(exchange.partitions[0].leader_now().node_id)
+        for name in (followers := [each for each in nodes(exchange, 0) if each[-1] != leader]):
+            exchange.pause(name)
+        for each in zip("ABC", ("AAPL", "NVDA", "AAPL"), strict=True):
+            member.order(*each)
+        await asyncio.sleep(0.05)
+        assert entry(exchange).counters.compiled_in - before == 3 * native.IS_COMPILED
+        assert entry(exchange).sessions["CLIENT1"].unprocessed_from == 7
+        await exchange.kill(GATEWAY)
+        for name in followers:
+            exchange.resume(name)
+        await exchange.restart(GATEWAY)
+        await until(lambda: member.told("C"))
+        await exchange.settle()
+        await member.client.stop()
+        assert [member.told(name, 150) for name in "AC"] == [[("8", "0")]] * 2
+        assert member.told("B", 58) == [("8", "Symbol(55) NVDA is not listed here")]
+
+
 async def test_a_session_that_the_operator_removes_is_logged_out_once(tmp_path):
     more = '\n[[fix_sessions]]\ncomp_id = "GONE"\naccount = "ACC1"\n'
     async with embedded_exchange(tmp_path, more=more, partitions=2) as exchange:

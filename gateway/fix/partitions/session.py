@@ -103,8 +103,8 @@ class PartitionedSession(ClientSession):
         return deque()
 
     @cached_property
-    def _id_sets(self) -> list[list[native.core.IdSet]] | None:
-        return [leg.ids.sets for leg in self.legs] if len(self.legs) > 1 else None
+    def _id_sets(self) -> list[list[native.core.IdSet]]:
+        return [leg.ids.sets for leg in self.legs]
 
     @property
     def pending(self) -> int:
@@ -142,10 +142,14 @@ class PartitionedSession(ClientSession):
     ) -> tuple[int, list[tuple[int, int, bytes]]]:
         """As receive_frequent(), with the commands of native.core.fix_routed_commands."""
         fix = self.fix
+        if len(rooms) == 1:  # a tied session has nothing to look up
+            first_seq = fix.next_in
+            count, commands = self.receive_frequent(frames, rooms[0], now_ns, received_ns)
+            return count, [(count, first_seq, commands)]
         allowance = fix.allowance(received_ns)
         if allowance is None or fix.next_in <= self.store.highest_answered or self.unchecked:
             return 0, []
-        for leg in self.legs if self._id_sets else ():
+        for leg in self.legs:
             if not (leg.ids.is_read or leg.is_down):
                 return 0, []
         frames.start, count, cancels, routed = native.core.fix_routed_commands(
