@@ -24,6 +24,7 @@ from replicated_exchange.embedded.configuration import Members, write_configurat
 from replicated_exchange.embedded.driver import Driver
 from replicated_exchange.embedded.forked_child import let_go
 from replicated_exchange.embedded.loop import EmbeddedLoop
+from replicated_exchange.embedded.ports import release
 from replicated_exchange.embedded.services import PATIENCE_S, EmbeddedError, Services
 from replicated_exchange.exchange.config.file import FILE_NAME, Config
 from replicated_exchange.exchange.config.process_table import FIX, NODE, WEB
@@ -127,6 +128,9 @@ class Exchange:
                 )
 
             self._services = self._driver.run(_prepare(write, start, syncs=folder is not None))
+            # A folder that outlasts this object may be started again, with the same ports.
+            if folder is None and "base_port" not in (settings or {}):
+                at_close.callback(release, self._config.base_port)
             at_close.callback(lambda: self._driver.run(self._services.stop()))
             self._driver.run(self._services.start())
             if positions:

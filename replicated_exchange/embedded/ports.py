@@ -47,8 +47,9 @@ _FIRST_OF_KERNEL: Final = 32_768
 _SHIFTS_MIN: Final = 1_000
 
 _ONE_THREAD: Final = threading.Lock()
-_reserved: list[int] = []
-"""The ports of this process, oldest first. Its own locks do not conflict with each other."""
+_reserved: dict[int, int] = {}
+"""The ports of this process with their shifts, oldest first. Its own locks do not conflict with
+each other."""
 
 
 class NoFreePorts(OSError):
@@ -83,7 +84,7 @@ def usual_ports() -> list[int]:
     return sorted(ports)
 
 
-def reserve(ports: Sequence[int]) -> bool:
+def reserve(ports: Sequence[int], shift: int = 0) -> bool:
     """Reserve all of these ports, or none if one of them is in use or reserved."""
     locked: list[int] = []
     for port in ports:
@@ -93,12 +94,21 @@ def reserve(ports: Sequence[int]) -> bool:
     # The probe binds, so it must not touch a port that another process has reserved.
     is_reserved = len(locked) == len(ports) and all(map(_is_free, ports))
     if is_reserved:
-        _reserved.extend(locked)
-        locked = _reserved[:-RESERVED_MAX]
-        del _reserved[:-RESERVED_MAX]
-    for port in locked:
-        _lock(port, fcntl.LOCK_UN)
+        _reserved.update(dict.fromkeys(locked, shift))
+    _unlock([*_reserved][:-RESERVED_MAX] if is_reserved else locked)
     return is_reserved
+
+
+def release(base_port: int) -> None:
+    """Give back the ports that free_base_port() has reserved."""
+    with _ONE_THREAD:
+        _unlock([port for port, shift in _reserved.items() if shift == base_port])
+
+
+def _unlock(ports: Iterable[int]) -> None:
+    for port in ports:
+        _reserved.pop(port, None)
+        _lock(port, fcntl.LOCK_UN)
 
 
 def _reserve_shifted(ports: Sequence[int]) -> int:
@@ -109,7 +119,7 @@ def _reserve_shifted(ports: Sequence[int]) -> int:
     for place in range(count):
         shift = LOWEST_SHIFT + (first + place * _STEP) % count
         with _ONE_THREAD:
-            if reserve([port + shift for port in ports]):
+            if reserve([port + shift for port in ports], shift):
                 return shift
     raise NoFreePorts("found no free ports on 127.0.0.1; stop other exchanges")
 

@@ -1,5 +1,6 @@
 """Exchanges that start at the same time get different ports."""
 
+import fcntl
 import socket
 import subprocess
 import sys
@@ -9,6 +10,7 @@ import pytest
 from support.operations_lab import ADDRESS
 from support.web_lab import TWO_GATEWAYS
 
+from replicated_exchange import Exchange
 from replicated_exchange.embedded import ports
 from replicated_exchange.harness.local import WITH_WEB, new_local_exchange
 
@@ -48,7 +50,7 @@ def test_a_process_gets_no_port_twice_and_none_of_outgoing_connections() -> None
 @pytest.mark.parametrize("own", [9_999, 18_080, 25_000])
 def test_a_high_port_of_the_settings_stays_below_those_of_outgoing_connections(own, monkeypatch):
     tried = []
-    monkeypatch.setattr(ports, "reserve", lambda shifted: tried.append(max(shifted)))
+    monkeypatch.setattr(ports, "reserve", lambda shifted, _: tried.append(max(shifted)))
     with pytest.raises(ports.NoFreePorts):
         ports.free_base_port([own])
     assert sorted(tried) == list(range(own + ports.LOWEST_SHIFT, 32_768))
@@ -102,6 +104,23 @@ def test_a_test_may_bind_a_reserved_port_again() -> None:
     for _ in range(2):
         with socket.create_server(address) as server:
             assert server.getsockname() == address
+
+
+@pytest.mark.embedded
+def test_a_closed_exchange_gives_back_its_ports_and_no_others(monkeypatch) -> None:
+    lock, locked = ports._lock, set()  # another process could take a port that is free again
+
+    def noting(port, operation):
+        if is_done := lock(port, operation):
+            (locked.discard if operation == fcntl.LOCK_UN else locked.add)(port)
+        return is_done
+
+    monkeypatch.setattr(ports, "_lock", noting)
+    with Exchange(start="2027-03-01T10:00", settings={"base_port": ports.free_base_port()}):
+        others = set(locked)
+        with Exchange(start="2027-03-01T10:00", partitions=2):
+            assert locked > others
+    assert locked == others != set()
 
 
 @pytest.mark.slow
