@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 import os
-from typing import Any
+from typing import Any, Final
 
 import click
 
 from replicated_exchange.exchange.commands.options import EXIT_OK, EXIT_PROBLEM, json_option, verb
 from replicated_exchange.exchange.output import print_json, print_table, say
+
+_EXCHANGE_JOBS_MAX: Final = 6
+"""A machine has ports for about 28 exchanges with three partitions, and a job may reserve four."""
 
 
 def register(cli: click.Group) -> None:
@@ -20,7 +23,10 @@ def register(cli: click.Group) -> None:
         "--seeds", type=click.IntRange(1), default=100, help=("Number of seeds.  [default: 100]")
     )
     @click.option(
-        "--jobs", type=click.IntRange(1), default=os.cpu_count() or 1, help="Parallel processes."
+        "--jobs",
+        type=click.IntRange(1),
+        default=os.cpu_count() or 1,
+        help=f"Parallel processes; at most {_EXCHANGE_JOBS_MAX} run with --whole or --honest.",
     )
     @click.option(
         "--mutations",
@@ -156,6 +162,7 @@ def _simulate_whole(
     from replicated_exchange.harness.whole.campaign import run_campaign, run_mutations
     from replicated_exchange.harness.whole.run import ROUNDS
 
+    jobs = min(jobs, _EXCHANGE_JOBS_MAX)
     if mutations:
         return _show_mutations(run_mutations(options, seeds, jobs, say), as_json)
     facts = run_campaign(options, seeds, rounds or ROUNDS, jobs, say)
