@@ -53,7 +53,7 @@ KINDS: Final = frozenset(
         ORDER_ROUTED ORDER_EXECUTED_AWAY EXECUTION_BUSTED
         OPERATOR_ACTED COMMAND_REFUSED CHANGE_PROPOSED CHANGE_ENDED TASK_PROGRESSED
         TRADING_ACTION KYC_STATE_SET KYC_FINDING_REPORTED
-        ACCOUNTS_DEFINED PAYOUTS_BLOCKED STATUS_SET
+        ACCOUNTS_DEFINED PAYOUTS_BLOCKED STATUS_SET EMERGENCY_CLOSED
     """.split()  # noqa: SIM905
 )
 _HALTS: Final = TradingState.HALTED, TradingState.EMERGENCY_CLOSED
@@ -66,16 +66,15 @@ _ABANDONED: Final = (
 _IS_EQUAL: Final = (
     "is equal, and is taken for its repetition: if it is another payment, book this one by hand"
 )
-_NO_SECRET: Final = (
-    "the user has lost this login or key, and may be unable to cancel orders: give the command "
-    "again, or cancel them with `exchange risk kill-switch`"
-)
+_NO_SECRET: Final = "the user has lost this access: give the command again"
 _GRANTS: Final = frozenset(
     {
         CommandKind.ADD_USER,
         CommandKind.ADD_USER_KEY,
         CommandKind.SET_PASSWORD,
         CommandKind.LINK_USER,
+        CommandKind.RESET_FACTOR,
+        CommandKind.SET_USER_ROLE,
     }
 )
 
@@ -113,6 +112,12 @@ class Item(NamedTuple):
     command: Command = ()
     standing: str = Standing.OPEN
     cancel: LostCancel | None = None
+    grant: Command = ()
+    """The record of the command that has issued a login or key."""
+
+    @property
+    def lacks_access(self) -> bool:
+        return self.standing == _NO_SECRET
 
     @property
     def new_account(self) -> str:
@@ -159,11 +164,12 @@ def _items_of(events: Sequence[Found], is_lost: Callable[[int], object]) -> list
     for each in events:
         payments.take(each)
     commands = [*_carried_out(events, is_lost)]
+    controls = [*_controls(events, commands, is_lost)]
     items = [
         *_accounts(events, is_lost),
         *payments.items.values(),
-        *_controls(events, commands, is_lost),
-        *_cancels(events, is_lost),
+        *controls,
+        *_cancels(events, controls, is_lost),
         *_grants(commands, is_lost),
     ]
     unneeded = _given_away(events, commands) - {
@@ -397,22 +403,36 @@ def _grants(
     """The lost users, keys and passwords. The records of their commands have no secrets."""
     items: dict[Command, Item] = {}
     for found, command in (each for each in commands if each[1]):
-        if command[0] == CommandKind.REVOKE_USER and is_lost(found.event_seq):
-            for kind in _GRANTS:
-                items.pop((kind, command[1]), None)
-        elif command[0] in _GRANTS and is_lost(found.event_seq):
-            text = command_text(command)
-            items[command[:2]] = _item(found, Subject.ACCESS, text, standing=_NO_SECRET)
-        elif command[0] in _GRANTS and command[:2] in items:
-            items[command[:2]] = items[command[:2]]._replace(standing=Standing.DONE)
+        kind, is_undone = command[0], is_lost(found.event_seq)
+        if kind == CommandKind.REVOKE_USER and is_undone:
+            for each in _GRANTS:
+                items.pop((each, command[1]), None)
+        elif kind in _GRANTS and is_undone:
+            item = _item(found, Subject.ACCESS, command_text(command), grant=command)
+            items[command[:2]] = item._replace(standing=_NO_SECRET)
+        elif kind in _GRANTS:
+            for each in _GRANTS if kind == CommandKind.ADD_USER else [kind]:
+                if (key := (each, command[1])) in items:
+                    items[key] = items[key]._replace(standing=Standing.DONE)
     return items.values()
 
 
 # --- kill switches, halts, revocations and KYC states ---------------------------------------------
 
 
-def _cancels(events: Iterable[Found], is_lost: Callable[[int], object]) -> Iterator[Item]:
-    """The last lost halt of each party that was lifted again. Its cancels were final."""
+def _cancels(
+    events: Iterable[Found], controls: Iterable[Item], is_lost: Callable[[int], object]
+) -> Iterator[Item]:
+    """The last lost halt of each party that was lifted again, and the emergency closes that none of
+    the `controls` repeats. Their cancels were final."""
+    closing = {
+        each.command[1]
+        for each in controls
+        if each.is_open
+        and each.command[0] == CommandKind.SET_TRADING_STATE
+        and each.command[2] == TradingState.EMERGENCY_CLOSED
+        and (each.command[1] or each.event_seq < SHARD_NUMBERS)  # home may have lifted it
+    }
     halts: dict[Event, Found] = {}
     lifted: dict[Event, Found] = {}
     last_orders: dict[int, int] = {}
@@ -420,6 +440,9 @@ def _cancels(events: Iterable[Found], is_lost: Callable[[int], object]) -> Itera
         event = decode(found.event)
         if event.kind == EventKind.EXCHANGE_RESTORED and not is_lost(found.event_seq):
             last_orders[found.event_seq] = event.last_order_id
+        elif event.kind == EventKind.EMERGENCY_CLOSED:
+            if is_lost(found.event_seq) and event.symbol not in closing:
+                lifted[int(Scope.EVERYBODY), "", event.symbol] = found
         elif event.kind == EventKind.STATUS_SET:
             party = event.scope, event.name, event.symbol
             if event.status != Status.HALTED and party in halts:
@@ -429,7 +452,9 @@ def _cancels(events: Iterable[Found], is_lost: Callable[[int], object]) -> Itera
     for (scope, name, symbol), found in lifted.items():
         through = next((last for n, last in last_orders.items() if n > found.event_seq), 0)
         cancel = LostCancel(found.event_seq, scope, name, symbol, through)
-        yield _item(found, Subject.STOP, cancel.describe(), cancel=cancel)
+        is_close = found.event[0] == EventKind.EMERGENCY_CLOSED
+        cause = "an emergency close" if is_close else "a halt that was lifted again"
+        yield _item(found, Subject.STOP, f"{cancel.describe()}, by {cause}", cancel=cancel)
 
 
 def _controls(

@@ -31,16 +31,21 @@ class Undone(NamedTuple):
     copies: Sequence[Copy]
     loss: Loss
 
-    def lines(self, zone: tzinfo, *, is_whole: bool = False) -> list[str]:
-        listed = [f"  {_item_text(each, zone)}" for each in self.items]
+    def lines(self, zone: tzinfo, *, is_whole: bool = False, in_detail: bool = False) -> list[str]:
+        """The losses, and then the warnings. Only `in_detail` do they include the events that are
+        done or left out, and the copies that were read without a problem."""
+        shown = [each for each in self.items if in_detail or each.is_open or each.has_obstacle]
+        listed = [f"  {_item_text(each, zone)}" for each in shown]
         head = f"LOST, with an effect outside: {counted(len(listed), 'event')}"
         lines = [head, *(listed if is_whole else first_lines(listed))] if listed else []
         read = [each for each in self.copies if each.spans or each.problem]
         ends = [*self.warnings(zone)]
-        if not listed and (read or not ends):
+        if hidden := len(self.items) - len(shown):
+            lines.append(f"Done or left out: {counted(hidden, 'lost event')}, which --list shows.")
+        if not self.items and (read or not ends):
             lines.append("The copies show no lost payment, fill at a venue or restriction.")
-        lines += (_copy_text(each, zone) for each in read)
-        return [*map(plain, lines), *ends]
+        sources = (_copy_text(each, zone) for each in read if in_detail or each.problem)
+        return [*map(plain, lines), *ends, *map(plain, sources)]
 
     def warnings(self, zone: tzinfo) -> Iterator[str]:
         for end in self._open_ends():

@@ -1,5 +1,6 @@
-"""The cancels of a kill switch that was used and lifted in a lost history. BookAgain repeats them
-without the status, which only two operators might lift. See docs/reference/restores.md."""
+"""The cancels that a loss of history requires: those of a lost kill switch or emergency close, and
+those for a trader who has lost a login or key. BookAgain makes them without a status, which only
+two operators might lift. See docs/reference/restores.md."""
 
 from __future__ import annotations
 
@@ -15,8 +16,8 @@ from replicated_exchange.oms.trading.kill_switch import sessions_of
 
 
 class LostCancel(NamedTuple):
-    """A row of BookAgain: event `event_seq` has halted a party. `through` is the last order of the
-    backup; later ones stay."""
+    """A row of BookAgain: event `event_seq` is the reason to cancel the orders of a party. Those
+    after order `through` stay."""
 
     event_seq: int
     scope: int
@@ -29,7 +30,7 @@ class LostCancel(NamedTuple):
         return Party(self.scope, self.name, self.symbol)
 
     def describe(self) -> str:
-        return f"cancel of the orders of {self.party.describe()}, by a halt that was lifted again"
+        return f"cancel of the orders of {self.party.describe()}"
 
 
 def sessions_with_orders(state: ExchangeState, lost: LostCancel) -> Iterator[str]:

@@ -271,7 +271,8 @@ def _cancels_in(command: Command) -> list[LostCancel]:
 
 
 def _check(state: ExchangeState, command: Command) -> None:
-    if not state.restores.restored_s:
+    only_cancels = not any(command[1:3])
+    if not (state.restores.restored_s or (only_cancels and state.lost_history.halted)):
         raise RefusedError("no events were ever lost here: book a payment with `exchange accounts`")
     if any(each.scope not in tuple(Scope) for each in _cancels_in(command)):
         raise RefusedError("a cancel is for everybody, a firm, an account or a session")

@@ -232,13 +232,14 @@ async def running(
 
 
 async def confirms_the_restore(exchange: ExchangeAtDate) -> None:
-    """The post-trade process waits, because ann has a webhook or the archive has later events."""
+    """The post-trade process waits, because ann has a webhook or the archive has later events.
+    The market reopens only with its gateways."""
     parts = [each.config for each in exchange.partitions]
     nodes = [each.full_name(f"node-{node}") for each in parts for node in (1, 2, 3)]
     async with started(exchange, *nodes):
         for each in parts:
             for process in each.processes():
-                if process.name.startswith("posttrade"):  # it waits for its spare
+                if process.name.startswith("posttrade") or process.kind.takes_orders:
                     exchange.spawn(each.full_name(process.name))
         await asyncio.sleep(2)
         await exchange.verb("confirm-restore", "--yes", "--leave-out", "all")

@@ -464,7 +464,7 @@ async def test_a_backup_from_before_the_growth_restores_home(tmp_path):
         assert parts(grown) == [(500_000, 0), (500_000, 3_000)]
 
 
-async def test_a_restore_names_the_partitions_and_gateways_that_members_still_lack(tmp_path):
+async def test_a_restore_names_the_partitions_that_members_still_lack(tmp_path):
     backup = tmp_path / "backup"
     async with embedded_exchange(tmp_path / "x", partitions=2, with_pages=True) as exchange:
 
@@ -473,13 +473,6 @@ async def test_a_restore_names_the_partitions_and_gateways_that_members_still_la
             line = "restore", backup, "--partition", partition, "--replace", "--yes"
             return (await exchange.command(*map(str, line))).stdout
 
-        async def warnings():
-            return (await exchange.command("recovery", "confirm-restore", stdin="n\n")).stderr
-
         await exchange.verb("backup", backup)
         assert "up --detach --partition 1" in await restored(1)
         assert "No node of partition 1 answers" in await restored(0)
-    async with started(EmbeddedExchange(exchange.config)) as exchange:
-        assert "is not ready" not in await warnings()
-        await exchange.terminate(WEB)
-        assert f"{WEB} is not ready" in await warnings()

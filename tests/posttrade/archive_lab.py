@@ -70,7 +70,19 @@ class Lab:
         await asyncio.gather(*map(self.local.terminate, running))
 
     async def attempt(self, *words):
-        return invoke(*words, "--config", self.config.source)
+        """The lab plays the FIX gateway, without which a confirmation leaves the market halted."""
+        gateway = await self._as_gateway() if words[0] == "confirm-restore" else None
+        try:
+            return invoke(*words, "--config", self.config.source)
+        finally:
+            if gateway is not None:
+                await gateway.close()
+
+    async def _as_gateway(self):
+        tls = client_tls(self.config, "gateway-fix")
+        client = ClusterClient("fix-1", node_addresses(self.config), on_batch=len, tls=tls)
+        await client.start()
+        return client
 
     async def verb(self, *words):
         code, facts = await self.attempt(*words)
@@ -91,9 +103,7 @@ class Lab:
 
     async def trade(self, orders):
         """Every third order rests, and the others trade with each other."""
-        tls = client_tls(self.config, "gateway-fix")
-        client = ClusterClient("fix-1", node_addresses(self.config), on_batch=len, tls=tls)
-        await client.start()
+        client = await self._as_gateway()
         client.submit(OpenSession(CommandKind.OPEN_SESSION, "CLIENT1", "fix-1", False, True))
         client.submit(OpenSession(CommandKind.OPEN_SESSION, "CLIENT2", "fix-1", False, True))
         for place in range(orders):

@@ -365,3 +365,95 @@ async def test_a_halt_of_the_market_without_home_is_repeated_unless_it_ended(tmp
         for own in exchange.partitions:
             listings = own.leader_now().state.listings.values()
             assert {each.is_held for each in listings} == {not is_resumed}
+
+
+async def rest_orders(exchange, *sessions):
+    for own, symbol in zip(exchange.partitions, ("AAPL", "NVDA"), strict=True):
+        for session in sessions:
+            order = Kind.ENTER_ORDER, session, 0, "", symbol, symbol, 1, 2, 0, 30, 100 * UNIT
+            await admin.submit(node_addresses(own.config), order, tls=client_tls(own.config))
+
+
+def open_orders(exchange, session):
+    states = (each.leader_now().state for each in exchange.partitions)
+    return [len(each.sessions[session].open_orders) for each in states]
+
+
+@pytest.mark.parametrize("only_home", [False, True])
+async def test_a_trader_without_his_key_loses_his_orders_and_nobody_else(tmp_path, only_home):
+    sessions = [f"web-ACC{n}" for n in (1, 2, 3, 4)]
+    async with embedded_exchange(tmp_path / "x", partitions=2, with_pages=True) as exchange:
+        await run(exchange, *(f"users add u{n} --account ACC{n}" for n in (1, 2, 3, 4)))
+        await rest_orders(exchange, *sessions, "CLIENT1")
+        await run(exchange, f"backup {tmp_path}/b", "users key u1", "users key u2")
+        await run(exchange, "users add eye --account ACC3 --role viewer", "users password u4")
+        if only_home:
+            home = exchange.partitions[0]
+            await asyncio.gather(*(each.kill() for each in home.running.values()))
+            await run(exchange, f"restore {tmp_path}/b --partition 0 --replace --yes")
+            await exchange.start_only(*(each.name for each in home.config.processes()))
+        else:
+            await restore(exchange, tmp_path / "b")
+        await run(exchange, "users key u2")
+        declined = await exchange.command(*CONFIRM, stdin="n\n")
+        assert "CANCELS the orders of web-ACC1" in declined.stderr
+        password = (await exchange.verb(*CONFIRM, "--list"))["partitions"][0]["lost"][-1]
+        options = "--leave-out", password["event_seq"], *["--partition", 0] * only_home
+        facts = await exchange.verb(*CONFIRM, "--yes", *options)
+        assert (facts["canceled_sessions"], facts["missing_gateways"]) == (["web-ACC1"], [])
+        left = [open_orders(exchange, each) for each in (*sessions, "CLIENT1")]
+        assert left == [[0, 0], *[[1, 1]] * 4]
+
+
+@pytest.mark.parametrize(
+    ("session", "gateway", "held", "halts"),
+    [
+        ("CLIENT1", "gateway-fix", [], True),
+        ("web-ACC1", "gateway-web-1", ["MSFT"], True),
+        ("CLIENT1", "gateway-web-1", [], False),
+        ("web-ACC1", "gateway-fix", [], False),
+    ],
+)
+async def test_only_a_gateway_with_orders_holds_the_market(tmp_path, session, gateway, held, halts):
+    async with embedded_exchange(tmp_path / "x", partitions=2, with_pages=True) as exchange:
+
+        async def not_trading():
+            rows = (await run(exchange, "market status"))["instruments"]
+            return {each["symbol"] for each in rows if each["trading_state"] != "trading"}
+
+        await run(exchange, "users add ann --account ACC1")
+        await rest_orders(exchange, session)
+        await run(exchange, f"backup {tmp_path}/b", *(f"market halt {each}" for each in held))
+        await restore(exchange, tmp_path / "b")
+        await exchange.kill(gateway)
+        said = await exchange.command(*CONFIRM, "--yes")
+        assert (said.returncode, "STAYS HALTED" in said.stderr) == (0, halts), said
+        await asyncio.sleep(65)
+        await run(exchange, WITHDRAWAL)
+        if halts:
+            assert await not_trading() >= {"AAPL", "NVDA"}
+            await run(exchange, said.stderr.split("`")[-2].removeprefix("exchange "))
+        assert (await not_trading(), open_orders(exchange, session)) == ({*held}, [1, 1])
+
+
+@pytest.mark.parametrize(("symbol", "left"), [("", [0, 0]), ("NVDA", [1, 0]), ("MSFT", [1, 1])])
+async def test_a_lifted_emergency_close_cancels_its_orders_again(tmp_path, symbol, left):
+    async with embedded_exchange(tmp_path / "x", partitions=2) as exchange:
+        await rest_orders(exchange, "CLIENT1")
+        await run(exchange, f"backup {tmp_path}/b", f"market emergency-close {symbol} --yes")
+        await run(exchange, f"market resume {symbol}")
+        await restore(exchange, tmp_path / "b")
+        await exchange.verb(*CONFIRM, "--yes")
+        assert open_orders(exchange, "CLIENT1") == left
+        rows = (await run(exchange, "market status"))["instruments"]
+        assert not any(each["is_held"] for each in rows)
+
+
+async def test_only_the_list_shows_the_copies_and_what_is_done(tmp_path):
+    async with embedded_exchange(tmp_path / "x") as exchange:
+        await run(exchange, f"backup {tmp_path}/b", WITHDRAWAL)
+        await restore(exchange, tmp_path / "b")
+        first, again = [await exchange.output(*CONFIRM, "--yes") for _ in range(2)]
+        whole = await exchange.output(*CONFIRM, "--list")
+        shown = [("W-1" in each, "Read " in each) for each in (first, again, whole)]
+        assert shown == [(True, False), (False, False), (True, True)]

@@ -14,7 +14,7 @@ from replicated_exchange.cluster.confirmed_losses import confirming_reason
 from replicated_exchange.cluster.errors import ClientRefused
 from replicated_exchange.cluster.gaps import SHARD_NUMBERS, Gap
 from replicated_exchange.cluster.machine import system
-from replicated_exchange.exchange import pairs, streams
+from replicated_exchange.exchange import streams
 from replicated_exchange.exchange.commands.nodes import (
     act_or_fail,
     ask_one,
@@ -34,7 +34,7 @@ from replicated_exchange.exchange.commands.partition_turns import facts_of_each,
 from replicated_exchange.exchange.commands.records.events import event_reader
 from replicated_exchange.exchange.commands.recovery.backup import EXISTING, key_option, keys_in
 from replicated_exchange.exchange.config.file import Config
-from replicated_exchange.exchange.config.process_table import FIX, OUCH, POST_TRADE, WEB
+from replicated_exchange.exchange.config.process_table import POST_TRADE
 from replicated_exchange.exchange.output import counted, joined, report, say, wants_json, warn
 from replicated_exchange.exchange.records.posttrade_status import post_trade_status
 from replicated_exchange.oms.operators.confirmations import CONFIRMING
@@ -42,6 +42,7 @@ from replicated_exchange.oms.queries import catalog
 
 if TYPE_CHECKING:
     from replicated_exchange.exchange.lost_events.copies import Places
+    from replicated_exchange.exchange.lost_events.effects import Item
 
 _ALL: Final = "all"
 _LOOK_EVERY_S: Final = 0.2
@@ -114,12 +115,17 @@ def confirm_restore(
     real exchange, never in a rehearsal. For a loss that is confirmed already, --yes repeats nothing
     without --copy. See docs/reference/restores.md.
     """
+    from replicated_exchange.exchange.commands.recovery import unreachable_orders
+
     _check_site(config)
     with reraised(ClientRefused, Failed):
         turns = _turns(config, named, include, key)
         left_out = _chosen(turns, leave_out)
-        for turn in turns:
-            turn.show(left_out)
+        for turn in sorted(turns, key=lambda each: (each.is_confirmed, each.config.partition)):
+            turn.show(left_out, in_detail=only_lists)
+        halted = unreachable_orders.halted_partitions([each.config for each in turns if each.gaps])
+        locked_out = unreachable_orders.locked_out(halted, turns[-1].items(left_out))
+        _warn_of_orders(locked_out, unreachable_orders.missing_gateways(halted, patience_s=0))
         if only_lists:
             report(_facts(config, turns))
             return
@@ -127,8 +133,6 @@ def confirm_restore(
         for turn in turns:
             turn.choose_to_book(left_out, is_requested=is_requested)
             turn.look_at_destinations(force=force)
-        if any(each.is_halted for each in turns):
-            _warn_of_gateways(config)
         due = [each for each in turns if each.gaps or each.has_work(left_out)]
         if not force and _ALL not in leave_out:
             _check_read(due)
@@ -137,13 +141,22 @@ def confirm_restore(
         waiting = [number for turn in due for number in turn.add_accounts(left_out)]
         warns = not waiting
         waiting += [number for turn in due for number in turn.book_again(left_out, warns=warns)]
+        # An operator may have issued a key while the question was open.
+        locked_out = unreachable_orders.locked_out(halted, turns[-1].items(left_out))
+        waiting += unreachable_orders.cancel_orders(halted, locked_out)
     then = ". Then repeat this command" + ", to confirm the loss" * any(each.gaps for each in due)
     end_if_waiting(waiting, then, **({} if config.partitions else _facts(config, turns)))
     if not force:
         _check_booked(due)
+    missing = unreachable_orders.missing_gateways(halted)
+    halt = unreachable_orders.keep_halted(halted, missing) if missing else ""
     own_reason = reason()
     lines = [each.config.labelled(each.confirm(own_reason)) for each in turns]
-    report(_facts(config, turns), *lines)
+    lines += (f"canceled the orders of {name}" for name in locked_out)
+    orders = {"canceled_sessions": [*locked_out], "missing_gateways": missing}
+    report({**_facts(config, turns), **orders}, *lines)
+    if halt:
+        warn(halt)
     if left := [each.config.full_name(name) for each in turns for name in each.still_waiting]:
         say(f"{joined(left)} still waited after {_PATIENCE_S:.0f} s: see `exchange status`")
         raise click.exceptions.Exit(1)
@@ -204,19 +217,17 @@ def _check_booked(turns: Sequence[_Turn]) -> None:
         )
 
 
-def _warn_of_gateways(config: Config) -> None:
-    """The call is of no use to a member whose gateway is down. It is only a warning, because this
-    machine may not reach a gateway that members do."""
-    for own in config.all_partitions():
-        gateways = [each for each in own.processes() if each.kind in (FIX, OUCH, WEB)]
-        reasons = system.run(pairs.reasons_of(own, gateways))
-        for each in gateways:
-            if not (each.is_spare or pairs.is_served(own, each, reasons)):
-                warn(
-                    f"{own.full_name(each.name)} is not ready ({reasons[each.name]}), so its "
-                    "members may be unable to cancel before the market reopens. Start it, or run "
-                    "`exchange market halt`"
-                )
+def _warn_of_orders(locked_out: Mapping[str, int], gateways: Sequence[str]) -> None:
+    for session, event_seq in locked_out.items():
+        warn(
+            f"the confirmation CANCELS the orders of {session}, because a trader has lost the "
+            f"access of event {event_seq}. To keep them, first give that command again"
+        )
+    for name in gateways:
+        warn(
+            f"{name} is not connected to the leader, and its members have open orders. Start it "
+            "before the confirmation, or the market stays halted"
+        )
 
 
 def _ask(turns: Sequence[_Turn], left_out: set[int], *, yes: bool) -> None:
@@ -247,7 +258,6 @@ class _Turn:
         self.config = config
         status = ask_one(config, catalog.STATUS)
         held = status.get("lost_history", {})
-        self.is_halted = bool(held.get("halted") and held.get("unconfirmed"))
         losses = system.run(event_reader(config, None).gaps())
         self._latest = [gap for gap in losses if gap.kept or not config.partition][-1:]
         self.gaps: set[Gap] = {Gap(*each) for each in held.get("unconfirmed", ())}
@@ -271,12 +281,18 @@ class _Turn:
     def _echo(self, line: str) -> None:
         streams.echo(self.config.labelled(line), err=wants_json())
 
-    def show(self, left_out: set[int]) -> None:
+    def items(self, left_out: set[int]) -> Sequence[Item]:
+        """Those of an unconfirmed loss."""
+        if self.rebooking is None or self.is_confirmed:
+            return ()
+        return self.rebooking.plan(left_out).items
+
+    def show(self, left_out: set[int], *, in_detail: bool) -> None:
         if self.rebooking is None:
             self._echo("no events were lost")
             return
         zone = self.config.trading_day.time_zone
-        for line in self.rebooking.plan(left_out).lines(zone, is_whole=True):
+        for line in self.rebooking.plan(left_out).lines(zone, is_whole=True, in_detail=in_detail):
             self._echo(line)
 
     def choose_to_book(self, left_out: set[int], *, is_requested: bool) -> None:

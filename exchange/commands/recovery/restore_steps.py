@@ -253,7 +253,7 @@ class _Restore:
         undone = undone_after(config, manifest.exchange_id, manifest.event_seq, kept_ns)
         self._facts |= undone.facts()
         lines += undone.lines(config.trading_day.time_zone)
-        lines += lost_by_restore(
+        later = lost_by_restore(
             config,
             manifest,
             lambda: None if request.wish else open_archive(config),
@@ -261,7 +261,7 @@ class _Restore:
         )
         told, has_lease = told_by_witness(config, manifest.exchange_id, manifest.event_seq)
         self.needs_force = has_lease and not request.force
-        return [*lines, *told]
+        return [*lines, *told, *later]
 
     def details(self) -> list[str]:
         config, request, source = self.config, self._request, self._source
