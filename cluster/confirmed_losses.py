@@ -25,6 +25,11 @@ UNHELD: Final = (
     "made twice. Halt the market and make no payout, run `exchange cluster upgrade --finish` once "
     "all nodes are updated, and then `exchange recovery confirm-restore`"
 )
+MAY_BE_PAID: Final = (
+    "events were lost while a node ran an earlier release, and they may include this payment: "
+    "`exchange recovery confirm-restore` shows them"
+)
+"""About a payout after such a loss. After any other, the nodes refuse it."""
 _UNHELD_MS: Final = 3 * 86_400_000
 """An older loss may be from before the upgrade, when most needed no confirmation."""
 

@@ -12,6 +12,7 @@ from typing import Annotated, Any, Final, Literal, Protocol
 from msgspec import UNSET, Meta, Struct, UnsetType
 
 from replicated_exchange.cluster.codec import REASON_LENGTH
+from replicated_exchange.cluster.confirmed_losses import MAY_BE_PAID
 from replicated_exchange.cluster.settings import Address
 from replicated_exchange.cluster.tools import admin
 from replicated_exchange.gateway.all_partitions.commands import Given, give
@@ -289,6 +290,10 @@ class Actions:
         command = AdjustCash(CommandKind.ADJUST_CASH, asked.account, _units(asked.amount))
         facts = await self._payment_facts(command, asked.reference)
         doubts = [*facts["warnings"], *filter(None, [facts["by_limit"].partition(": ")[0]])]
+        if facts.get("unheld_loss") and not asked.force:
+            if not asked.askFirst:
+                raise ApiError(Code.COMMAND_REFUSED, f"{MAY_BE_PAID}. To pay anyway, set `force`")
+            doubts.insert(0, MAY_BE_PAID)
         if asked.askFirst and doubts:
             return Outcome("nothing was booked", question=doubts)
         is_forced = asked.force and bool(facts["by_limit"])
@@ -301,10 +306,10 @@ class Actions:
     async def _payment_facts(self, command: Command, reference: str) -> Any:
         """The nodes of release 0.3 have no such query. If none answers, `give` reports it."""
         values = int(command[0]), *command[1:], reference
+        ask = partial(admin.ask_leader, self._nodes, tls=self._tls)
         try:
-            return await catalog.PAYMENT.ask(
-                partial(admin.ask_leader, self._nodes, tls=self._tls), *values
-            )
+            loss = command[2] < 0 and (await catalog.STATUS.ask(ask)).get("unheld_loss")
+            return {**await catalog.PAYMENT.ask(ask, *values), "unheld_loss": loss}
         except admin.Unreachable:
             return {"warnings": [], "by_limit": ""}
         except admin.NoQuorum as error:

@@ -6,8 +6,11 @@ import shutil
 
 import pytest
 from support.embedded import embedded_exchange
+from support.operations_lab import operations_lab
 
+from replicated_exchange.cluster.gaps import Gap
 from replicated_exchange.cluster.new_history import renumbering
+from replicated_exchange.cluster.node import node
 from replicated_exchange.cluster.tools import admin
 from replicated_exchange.cluster.upgrades import Upgrades
 from replicated_exchange.exchange.config.settings import client_tls, node_addresses
@@ -318,16 +321,39 @@ async def test_a_rehearsal_adds_no_payment_and_hides_nothing(tmp_path, backup, s
 
 
 @pytest.mark.parametrize("holds", [False, True])
-async def test_status_warns_of_a_loss_that_nothing_waits_for(tmp_path, monkeypatch, holds):
+async def test_a_loss_that_the_nodes_do_not_hold_stops_payouts_too(tmp_path, monkeypatch, holds):
     monkeypatch.setattr(Upgrades, "recording", lambda _, loss: renumbering(loss, holds=holds))
     async with embedded_exchange(tmp_path / "x") as exchange:
         await run(exchange, f"backup {tmp_path}/b", WITHDRAWAL)
         await restore(exchange, tmp_path / "b")
         assert ("NOTHING WAITS" in (await exchange.command("status")).stdout) != holds
+        for payout in (WITHDRAWAL, "accounts transfer ACC1 ACC2 --cash 5"):
+            assert "confirm-restore" in await exchange.refusal(*payout.split(), "--yes")
+        if not holds:
+            await run(exchange, "accounts deposit ACC1 7", "accounts withdraw ACC1 7 --force")
         assert (await exchange.verb(*CONFIRM, "--yes"))["confirmed"]
         await asyncio.sleep(2)
         assert "NOTHING WAITS" not in (await exchange.command("status")).stdout
-        assert gained(exchange) == -5_000
+        await run(exchange, "accounts withdraw ACC1 1")
+        assert gained(exchange) == -5_001
+
+
+async def test_the_operations_page_asks_before_a_payout_after_such_a_loss(tmp_path, monkeypatch):
+    async with operations_lab(tmp_path) as lab:
+
+        async def book(amount, **guards):
+            body = {"account": "ACC1", "amount": amount, "reason": "the bank", **guards}
+            return await lab.ask("olga", "POST", "/v1/deposits", body)
+
+        before = gained(lab.web.exchange)
+        await book("-1.00")
+        monkeypatch.setattr(node, "unheld_loss", lambda *_: Gap(1, 9))
+        assert "may include this payment" in (await book("-20.00")).body["detail"]
+        [question] = (await book("-20.00", askFirst=True)).body["question"]
+        assert "may include this payment" in question
+        await book("-300.00", force=True)
+        await book("4000.00")
+        assert gained(lab.web.exchange) - before == 3_699
 
 
 async def test_halts_that_no_command_at_home_has_caused_are_repeated(tmp_path):
