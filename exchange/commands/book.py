@@ -64,6 +64,8 @@ async def _read(config: Config, symbol: str, depth: int) -> Any:
         if symbol not in symbols and symbol.upper() in symbols:
             symbol = symbol.upper()
         if problem := await readiness(address):
+            if not symbols:
+                raise ExitWith(EXIT_UNREACHABLE, f"the books are not ready ({problem}): try again")
             warn(f"the book may be out of date: {problem}")
         check_symbol(symbol, symbols)
         return await get_json(address, f"/v1/book/{quote(symbol, safe='')}?depth={depth}")
