@@ -16,6 +16,6 @@ _COMMAND: Final = rf"`exchange (?![^`]*--partition)(?:{'|'.join(_VERBS)})(?: [^`
 
 def with_partition(number: int, text: str) -> str:
     """Add --partition to these commands. A message about a file concerns the file's partition,
-    because a common gateway has files of all."""
-    in_path = re.search(r"/partition-(\d)/", text)
-    return re.sub(_COMMAND, rf"\g<0> --partition {in_path[1] if in_path else number}", text)
+    because a common gateway has files of all. One about a loss names its own partition."""
+    named = re.search(r"(?<=/partition-)\d(?=/)|\b\d(?= has lost events)", text)
+    return re.sub(_COMMAND, rf"\g<0> --partition {named[0] if named else number}", text)

@@ -43,6 +43,7 @@ def test_a_trader_starts_and_reads_a_position_while_a_partition_is_away():
         ("Run `exchange restore BACKUP --process store`", "store --partition 2`"),
         ("/d/partition-1/x is damaged: `exchange recovery set-aside x`", "x --partition 1`"),
         ("Run `exchange reset --partition 1`", "reset --partition 1`"),
+        ("partition 0 has lost events: `exchange recovery confirm-restore`", "--partition 0`"),
         ("See `exchange status`", "status`"),
     ],
 )
