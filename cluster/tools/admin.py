@@ -36,6 +36,7 @@ from replicated_exchange.cluster.directory import NodeDirectory, note_members, v
 from replicated_exchange.cluster.errors import InvalidCommand, no_node_answers
 from replicated_exchange.cluster.errors import NoQuorum as NoQuorum  # noqa: PLC0414
 from replicated_exchange.cluster.errors import Unreachable as Unreachable  # noqa: PLC0414
+from replicated_exchange.cluster.gaps import Gap
 from replicated_exchange.cluster.kept_connections import borrowed
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.server.tls import dial_options, reason
@@ -253,6 +254,13 @@ async def ask_follower(
 def _unsuitability(status: dict[str, Any]) -> tuple[bool, bool]:
     """Sort followers before the leader, and nodes without a leader last: they may be stale."""
     return status.get("leader_id") is None, status["ready"]
+
+
+async def unheld_loss(addresses: Addresses, *, tls: Tls = None) -> Gap | None:
+    """See cluster/confirmed_losses.py. A leader of an earlier release knows of none."""
+    statuses = (await _statuses(addresses, tls)).values()
+    best = max(statuses, key=lambda one: (one.get("newest_rules", 0), one["applied_index"]))
+    return Gap(*best["unheld_loss"]) if "unheld_loss" in best else None
 
 
 async def grants(addresses: Addresses, *, tls: Tls = None) -> dict[str, dict[str, Any]]:

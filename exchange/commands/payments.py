@@ -10,12 +10,13 @@ import click
 from replicated_exchange.cluster.confirmed_losses import MAY_BE_PAID
 from replicated_exchange.cluster.errors import Unreachable
 from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.tools import admin
 from replicated_exchange.exchange import streams
 from replicated_exchange.exchange.commands.nodes import (
     act,
     ask,
-    ask_one,
     end_if_waiting,
+    on_nodes,
     proposals_in,
 )
 from replicated_exchange.exchange.commands.options import Failed, Function, confirm, yes_option
@@ -110,8 +111,10 @@ def pay(config: Config, command: Command, *, reference: str, force: bool, yes: b
     """Give an AdjustCash or a TransferAssets, and return its events; none if its reference is
     booked already. Raises ExitWith as `act_or_fail` does."""
     if command[0] == CommandKind.TRANSFER_ASSETS or command[2] < 0:
-        if not force and ask_one(config, catalog.STATUS).get("unheld_loss"):
-            raise Failed(f"{MAY_BE_PAID}. To pay before that, ask the bank and add --force")
+        if on_nodes(config, admin.unheld_loss):
+            if not force:
+                raise Failed(f"{MAY_BE_PAID}. To pay before that, ask the bank and add --force")
+            warn(MAY_BE_PAID)
         await_confirmation(config)
     facts = payment_facts(config, command, reference)
     if force or not facts["by_limit"]:  # otherwise the nodes refuse it

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any
 
+from replicated_exchange.cluster.confirmed_losses import UNHELD
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.settings import Durability
 from replicated_exchange.cluster.tools import topology
@@ -134,7 +135,8 @@ def _examine(config: Config) -> tuple[dict[str, Any], tuple[Table, *tuple[str, .
             lines.append(f"WARNING: node {node['node_id']}: {sentence}")
     for node in answering[:1]:  # all have the same warnings; the leader knows most about the others
         waits = [each["waits_for"] for each in answering if each.get("waits_for")]
-        sentences = dict.fromkeys([*waits[:1], *node.get("warnings", ())])
+        unheld = (UNHELD for each in answering if "unheld_loss" in each)  # only updated nodes know
+        sentences = dict.fromkeys([*waits[:1], *unheld, *node.get("warnings", ())])
         lines += [f"WARNING: {sentence}" for sentence in sentences]
         if sentence := zone_warning(config, node.get("time_zone")):
             lines.append(f"WARNING: {sentence}")

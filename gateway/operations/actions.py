@@ -308,7 +308,7 @@ class Actions:
         values = int(command[0]), *command[1:], reference
         ask = partial(admin.ask_leader, self._nodes, tls=self._tls)
         try:
-            loss = command[2] < 0 and (await catalog.STATUS.ask(ask)).get("unheld_loss")
+            loss = command[2] < 0 and await admin.unheld_loss(self._nodes, tls=self._tls)
             return {**await catalog.PAYMENT.ask(ask, *values), "unheld_loss": loss}
         except admin.Unreachable:
             return {"warnings": [], "by_limit": ""}

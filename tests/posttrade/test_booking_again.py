@@ -320,8 +320,18 @@ async def test_a_rehearsal_adds_no_payment_and_hides_nothing(tmp_path, backup, s
         assert (standings(facts), gained(exchange)) == (expected, -5_000)
 
 
-@pytest.mark.parametrize("holds", [False, True])
-async def test_a_loss_that_the_nodes_do_not_hold_stops_payouts_too(tmp_path, monkeypatch, holds):
+@pytest.mark.parametrize("old_node", ["", "follower", "leader"])
+async def test_a_loss_that_the_nodes_do_not_hold_stops_payouts_too(tmp_path, monkeypatch, old_node):
+    holds, status = not old_node, node.Node.status
+
+    def with_an_old_leader(*values, **options):
+        facts = dict(status(*values, **options))
+        if facts["ready"] and facts.pop("unheld_loss", None):
+            facts |= {"newest_rules": 6, "warnings": []}
+        return facts
+
+    if old_node == "leader":
+        monkeypatch.setattr(node.Node, "status", with_an_old_leader)
     monkeypatch.setattr(Upgrades, "recording", lambda _, loss: renumbering(loss, holds=holds))
     async with embedded_exchange(tmp_path / "x") as exchange:
         await run(exchange, f"backup {tmp_path}/b", WITHDRAWAL)
@@ -330,7 +340,9 @@ async def test_a_loss_that_the_nodes_do_not_hold_stops_payouts_too(tmp_path, mon
         for payout in (WITHDRAWAL, "accounts transfer ACC1 ACC2 --cash 5"):
             assert "confirm-restore" in await exchange.refusal(*payout.split(), "--yes")
         if not holds:
-            await run(exchange, "accounts deposit ACC1 7", "accounts withdraw ACC1 7 --force")
+            await run(exchange, "accounts deposit ACC1 7")
+            forced = await exchange.command("accounts", "withdraw", "ACC1", "7", "--force")
+            assert "may include this payment" in forced.stderr
         assert (await exchange.verb(*CONFIRM, "--yes"))["confirmed"]
         await asyncio.sleep(2)
         assert "NOTHING WAITS" not in (await exchange.command("status")).stdout

@@ -14,11 +14,13 @@ from replicated_exchange.cluster.confirmed_losses import confirming_reason
 from replicated_exchange.cluster.errors import ClientRefused
 from replicated_exchange.cluster.gaps import SHARD_NUMBERS, Gap
 from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.tools import admin
 from replicated_exchange.exchange import streams
 from replicated_exchange.exchange.commands.nodes import (
     act_or_fail,
     ask_one,
     end_if_waiting,
+    on_nodes,
     reason,
 )
 from replicated_exchange.exchange.commands.options import (
@@ -261,8 +263,8 @@ class _Turn:
         losses = system.run(event_reader(config, None).gaps())
         self._latest = [gap for gap in losses if gap.kept or not config.partition][-1:]
         self.gaps: set[Gap] = {Gap(*each) for each in held.get("unconfirmed", ())}
-        if unheld := status.get("unheld_loss"):
-            self.gaps.add(Gap(*unheld))
+        if unheld := on_nodes(config, admin.unheld_loss):
+            self.gaps.add(unheld)
         listed = sorted(self.gaps) or self._latest
         cause = held.get("cause", "")
         of_home = home.rebooking if home and home.gaps else None
