@@ -37,6 +37,8 @@ from replicated_exchange.cluster.sites.witness import reading_text
 
 _POLL_S: Final = 0.1
 _LEADER_POLLS: Final = 300
+_ELECTION_POLLS: Final = 20
+"""An election, or an interrupted hand-over, ends within these."""
 _POLLS_PER_REPORT: Final = 30
 _AGAIN: Final = "Run `exchange site promote` again"
 
@@ -203,11 +205,15 @@ def hand_over(
     `confirm` is called before anything changes, and may raise."""
     site, look = request.site, Look(request.cluster_id)
     own = [node for node, name in request.sites.items() if name == site]
-    seen = yield dict.fromkeys(request.sites, look)
-    everyone = _facts(seen, seen)
-    if _is_active(site, _facts(seen, own), everyone):
-        return (yield from _await_leader(request, own, say, is_new=False))
-    leaders = [node for node, one in everyone.items() if one.is_ready]
+    for _ in range(_ELECTION_POLLS):
+        seen = yield dict.fromkeys(request.sites, look)
+        everyone = _facts(seen, seen)
+        if _is_active(site, _facts(seen, own), everyone):
+            return (yield from _await_leader(request, own, say, is_new=False))
+        leaders = [node for node, one in everyone.items() if one.is_ready]
+        if leaders or len(everyone) < len(request.sites):  # a silent node costs a timeout each time
+            break
+        yield _POLL_S
     if not leaders:
         raise NotPromoted(
             "no node takes orders, so a planned hand-over is not possible. Nothing was changed. If "

@@ -8,7 +8,7 @@ import pytest
 
 from replicated_exchange.cluster.errors import Unreachable
 from replicated_exchange.cluster.sites import promotion
-from replicated_exchange.cluster.sites.messages import Facts, Look
+from replicated_exchange.cluster.sites.messages import Facts, HandOver, Look
 from replicated_exchange.exchange.commands.cluster import sites
 
 SITES = {node: "east" if node < 4 else "west" for node in range(1, 7)}
@@ -37,6 +37,21 @@ def test_a_hand_over_without_a_new_leader_gives_the_reason(west, reason):
     with pytest.raises(promotion.NotPromoted, match=f"{why}.* safe to repeat"):
         perform()
     assert said == 10 * [f"waiting for a leader at site west: {why}"]
+
+
+def test_a_hand_over_waits_for_an_election_but_not_for_a_lost_site():
+    def started():
+        steps = promotion.hand_over(promotion.Request("x", "west", SITES, True, 10), print)
+        next(steps)
+        return steps
+
+    electing, steps = dict.fromkeys(SITES, Facts(active_site="east")), started()
+    assert isinstance(steps.send(electing), float), "a pause"
+    steps.send({})
+    step = steps.send(electing | {2: Facts(active_site="east", is_ready=True)})
+    assert isinstance(step[2], HandOver)
+    with pytest.raises(promotion.NotPromoted, match="leave out --planned"):
+        started().send(electing | dict.fromkeys((1, 2, 3), Unreachable("no answer")))
 
 
 async def test_a_node_that_answers_late_is_named(monkeypatch):
