@@ -34,7 +34,7 @@ from typing import Final
 from replicated_exchange.cluster.codec import batch_payload
 from replicated_exchange.cluster.failed_entry import Rehearsal
 from replicated_exchange.cluster.identity import Identity
-from replicated_exchange.cluster.new_history import term_after_rescue
+from replicated_exchange.cluster.new_history import TERM_STEP, term_after_rescue
 from replicated_exchange.cluster.service import Service
 from replicated_exchange.cluster.snapshots.install import MARKER
 from replicated_exchange.cluster.snapshots.node_storage import NodeFolders, NodeStorage
@@ -143,6 +143,15 @@ def log_end(folder: Path) -> tuple[int, int]:
         return next(((each.term, each.log_index) for each in headers), (0, 0))
     except (JournalError, ValueError, OSError) as error:
         raise RescueError(f"{folder}: {error}") from error
+
+
+def is_unused_copy(folder: Path, last_term: int) -> bool:
+    """Whether a rescue has made this folder, whose log still ends with an entry of the survivor in
+    `last_term`. A folder that cannot be read may be one."""
+    try:
+        return recover(_DISK, NodeFolders(folder, {}).wal).replay.term >= last_term + TERM_STEP
+    except (JournalError, ValueError, OSError):
+        return True
 
 
 def _replayed(service: type[Service], folder: Path, folders: NodeFolders) -> Survivor:

@@ -22,7 +22,7 @@ from replicated_exchange.cluster.storage.disk import RealDisk
 from replicated_exchange.cluster.storage.event_store import EVENT_FILES, stored_records
 from replicated_exchange.cluster.storage.marker import find_marker
 from replicated_exchange.cluster.storage.segment import JournalError
-from replicated_exchange.cluster.tools.rescue import RescueError, log_end
+from replicated_exchange.cluster.tools.rescue import RescueError, is_unused_copy, log_end
 from replicated_exchange.exchange.backups import manifest as backups
 from replicated_exchange.exchange.backups.post_trade import STORE, in_postgres
 from replicated_exchange.exchange.config.errors import ConfigError
@@ -277,8 +277,10 @@ class _Search:
             for end, folder in sorted(logs, key=lambda each: each[0], reverse=True):
                 if (copy := self.read(folder, partial(self._node, folder, end[0]))) is None:
                     continue
-                shorter = (path.name for other, path in logs if (end[0], 0) <= other <= end)
-                copy.nodes = {int(n) for name in shorter for n in re.findall(r"^node-(\d+)", name)}
+                shorter = (path for other, path in logs if (end[0], 0) <= other <= end)
+                # The copy of a survivor says nothing about the disk that it replaces.
+                names = (path.name for path in shorter if not is_unused_copy(path, end[0]))
+                copy.nodes = {int(n) for name in names for n in re.findall(r"^node-(\d+)", name)}
                 copy.beside = [path for _, path in logs]
                 starts = {span.first for span in copy.spans}
                 restored = {each.event_seq for each in copy.found}

@@ -368,6 +368,21 @@ async def test_the_operations_page_asks_before_a_payout_after_such_a_loss(tmp_pa
         assert gained(lab.web.exchange) - before == 3_699
 
 
+@pytest.mark.parametrize("survivors", [1, 2])
+async def test_the_copy_of_a_rescue_is_no_evidence_of_the_end(tmp_path, survivors):
+    async with embedded_exchange(tmp_path / "x") as exchange:
+        await run(exchange, f"backup {tmp_path}/b", WITHDRAWAL)
+        await exchange.settle()
+        await exchange.stop()
+        data = exchange.config.data_dir
+        for number in range(survivors + 1, 4):
+            shutil.rmtree(data / f"node-{number}")
+        if survivors == 1:
+            await exchange.verb("rescue", data / "node-1", "--as", 2, "--yes")
+        facts = await run(exchange, f"restore {tmp_path}/b --replace --no-up --yes")
+        assert (len(facts["lost"]), bool(facts["unknown_after"])) == (1, survivors == 1)
+
+
 async def test_halts_that_no_command_at_home_has_caused_are_repeated(tmp_path):
     async with embedded_exchange(tmp_path / "x", partitions=2) as exchange:
         home = exchange.partitions[0]
