@@ -235,6 +235,12 @@ class PersonalData:
             keys = {name: self._newest_of(Key, name) for name in self._names()}
         return {f"{KEYS}/{name}.key": _encoded(key) for name, key in keys.items() if key}
 
+    def without_keys(self) -> int:
+        """The number of records whose key is in none of the folders."""
+        with self._locked():
+            pairs = map(self._newest, self._names())
+            return sum(_generation(key, None) < _generation(None, record) for key, record in pairs)
+
     def take_keys(self, files: Mapping[str, bytes]) -> list[str]:
         """Add those of some `key_files` that outrank the present ones, and return their names. So
         an erased key never returns. Also raises OSError."""

@@ -10,7 +10,7 @@ from typing import Final
 
 from replicated_exchange.exchange.doctor.check import Check, skipped
 from replicated_exchange.exchange.doctor.machine import Machine
-from replicated_exchange.exchange.output import time_text
+from replicated_exchange.exchange.output import counted, time_text
 
 _NAME: Final = "keys.saved"
 _TASK: Final = "Run `exchange recovery save-keys FILE`"
@@ -19,12 +19,18 @@ _TASK: Final = "Run `exchange recovery save-keys FILE`"
 def checks(machine: Machine) -> Iterator[Check]:
     """The group `keys`."""
     from replicated_exchange.exchange.backups.saved_keys import MachineKeys, summary  # noqa: PLC0415
-    from replicated_exchange.exchange.personal_data import PersonalDataError  # noqa: PLC0415
+    from replicated_exchange.exchange.personal_data import PersonalData, PersonalDataError  # noqa: PLC0415
 
+    home = machine.config.of_partition(0)
     try:
+        missing = PersonalData(home.data_dir, home.kyc.mirrors).without_keys()
         last, unsaved = MachineKeys(machine.config).unsaved()
     except (OSError, PersonalDataError) as error:
         yield skipped(_NAME, f"the keys cannot be read: {error}")
+        return
+    if missing:
+        found = f"no key opens the personal data of {counted(missing, 'account')}"
+        yield Check(_NAME, True, f"{found}. Run `exchange recovery restore-keys FILE`", warns=True)
         return
     if last is None:
         found = "the keys have never been saved, "

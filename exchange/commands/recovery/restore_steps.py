@@ -6,9 +6,10 @@ from collections.abc import Sequence
 from contextlib import ExitStack, suppress
 from datetime import datetime
 from pathlib import Path
-from typing import Any, Final, NamedTuple
+from typing import Any, Final, NamedTuple, NoReturn
 
 from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.server.small_files import PRIVATE, write_file
 from replicated_exchange.exchange import streams
 from replicated_exchange.exchange.backups import replacing
 from replicated_exchange.exchange.backups.destinations import announce_takeover, takeover_of
@@ -41,7 +42,7 @@ from replicated_exchange.exchange.commands.recovery.copies import check_copy, ma
 from replicated_exchange.exchange.commands.recovery.point_in_time import LATEST, Wish, source_of
 from replicated_exchange.exchange.commands.run import start_restored
 from replicated_exchange.exchange.config.errors import ConfigError
-from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.config.file import FILE_NAME, Config
 from replicated_exchange.exchange.config.process_table import NODE
 from replicated_exchange.exchange.erasure import restore_warnings
 from replicated_exchange.exchange.lost_events.listing import undone_after
@@ -81,6 +82,9 @@ class Request(NamedTuple):
 
 def restore_from(config: Config, root: Path, request: Request) -> None:
     """`root` is the backup as a folder. Raises BackupError and ExitWith."""
+    is_empty = config.source is None and not any(config.data_dir.glob("node-*"))
+    if is_empty and not request.as_copy and (root / FILE_NAME).is_file():
+        _put_file_back(root / FILE_NAME)
     chosen = backups_for(home_last(config), root)
     for own, folder, manifest in chosen:
         if manifest.is_partial:
@@ -93,6 +97,19 @@ def restore_from(config: Config, root: Path, request: Request) -> None:
             return
     with ExitStack() as stack:
         _restore_all(config, [_Restore(*each, request, stack) for each in chosen], request)
+
+
+def _put_file_back(saved: Path) -> NoReturn:
+    """The built-in settings have other ports and sessions, and no archive."""
+    try:
+        write_file(target := Path.cwd() / FILE_NAME, saved.read_bytes(), PRIVATE)
+    except OSError as error:
+        raise Failed(f"there is no {FILE_NAME} here: select one with --config ({error})") from error
+    raise Failed(
+        f"there was no {FILE_NAME} here, so that of the backup is now {target}. Nothing else was "
+        "created. Check its addresses and paths, add your CSV files, put the keys back with "
+        "`exchange recovery restore-keys FILE`, and repeat this command"
+    )
 
 
 def _restore_all(config: Config, restores: Sequence[_Restore], request: Request) -> None:

@@ -5,6 +5,7 @@ import shutil
 import pytest
 from support.embedded import new_embedded_exchange, started, verb
 
+from replicated_exchange.embedded.fibers import in_fiber
 from replicated_exchange.exchange.config.file import load
 from replicated_exchange.exchange.erasure import Erasure, leave_mark, read_marks
 from replicated_exchange.exchange.personal_data import PersonalData
@@ -53,6 +54,8 @@ async def test_after_the_loss_of_all_disks_only_erased_data_is_unreadable(tmp_pa
     steps = [(*PUT_BACK, safe), ("restore", backup, "--yes")]
     for words in steps if keys_first else reversed(steps):
         await exchange.verb(*words)
+        is_missing = words[0] == "restore" and not keys_first
+        assert ("WARN keys.saved no key opens" in await doctor(exchange)) == is_missing
     assert {name: read_or_make_key(folder / name) for name in names} == keys
     assert persons(exchange).read("ACC1").fields == {"name": "Owner of ACC1"}
     assert persons(exchange).read("GONE").fields == {}
@@ -97,3 +100,19 @@ async def test_neither_command_overwrites_what_it_cannot_bring_back(tmp_path):
     factors.unlink()
     await exchange.verb(*PUT_BACK, safe)
     assert read_or_make_key(factors) == first
+
+
+async def test_a_restore_in_an_empty_folder_first_brings_its_settings_back(tmp_path, monkeypatch):
+    exchange = new_embedded_exchange(tmp_path / "x")
+    secret, backup = tmp_path / "secret", tmp_path / "b.age"
+    assert (await in_fiber(lambda: verb("config", "backup-key", secret))).returncode == 0
+    async with started(exchange, "node-1", "node-2", "node-3"):
+        await exchange.verb("backup", backup, "--key", secret)
+    (new := tmp_path / "new").mkdir()
+    monkeypatch.chdir(new)
+    words = "restore", backup, "--key", secret, "--yes"
+    first = await in_fiber(lambda: verb(*words))
+    assert (first.returncode, list(new.glob("data/*"))) == (1, [])
+    assert (new / "exchange.toml").read_text() == exchange.config.source.read_text()
+    assert (await in_fiber(lambda: verb(*words))).returncode == 0
+    assert (new / "data" / "node-1").is_dir()
