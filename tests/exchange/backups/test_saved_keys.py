@@ -107,7 +107,7 @@ async def test_a_restore_in_an_empty_folder_first_brings_its_settings_back(tmp_p
     secret, backup = tmp_path / "secret", tmp_path / "b.age"
     assert (await in_fiber(lambda: verb("config", "backup-key", secret))).returncode == 0
     async with started(exchange, "node-1", "node-2", "node-3"):
-        await exchange.verb("backup", backup, "--key", secret)
+        await exchange.verb("backup", backup, "--encrypt", "--key", secret)
     (new := tmp_path / "new").mkdir()
     monkeypatch.chdir(new)
     words = "restore", backup, "--key", secret, "--yes"
