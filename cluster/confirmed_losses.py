@@ -20,16 +20,6 @@ from replicated_exchange.cluster.service import Command
 _REASON: Final = re.compile(r"confirm-restore ([0-9]{1,19}) ([0-9]{1,19})(?:: (.*))?", re.DOTALL)
 AUTOMATIC: Final = "automatic promotion"
 """The start of the reason that such a promotion records."""
-UNHELD: Final = (
-    "events were lost while a node ran an earlier release, so NOTHING WAITS, and a payment can be "
-    "made twice. Halt the market and make no payout, run `exchange cluster upgrade --finish` once "
-    "all nodes are updated, and then `exchange recovery confirm-restore`"
-)
-MAY_BE_PAID: Final = (
-    "events were lost while a node ran an earlier release, and they may include this payment: "
-    "`exchange recovery confirm-restore` shows them"
-)
-"""About a payout after such a loss. After any other, the nodes refuse it."""
 _UNHELD_MS: Final = 3 * 86_400_000
 """An older loss may be from before the upgrade, when most needed no confirmation."""
 

@@ -26,6 +26,16 @@ SHARD_NUMBERS: Final = 10**15
 """The numbers of one shard. The jumps stay within them until 2056."""
 _LATEST_MS_OF_SHARD: Final = (SHARD_NUMBERS - 10**13) // PER_MS
 """A clock that is decades ahead must leave numbers for new events."""
+UNHELD: Final = (
+    "events were lost while a node ran an earlier release, so NOTHING WAITS, and a payment can be "
+    "made twice. Halt the market and make no payout, run `exchange cluster upgrade --finish` once "
+    "all nodes are updated, and then `exchange recovery confirm-restore`"
+)
+MAY_BE_PAID: Final = (
+    "events were lost while a node ran an earlier release, and they may include this payment: "
+    "`exchange recovery confirm-restore` shows them"
+)
+"""About a payout after such a loss. After any other, the nodes refuse it."""
 
 
 def base_of(number: int) -> int:

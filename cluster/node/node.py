@@ -21,12 +21,13 @@ from replicated_exchange.cluster.client_port.claims import last_holders
 from replicated_exchange.cluster.client_port.long_answers import Steps
 from replicated_exchange.cluster.client_port.port import ClientPort
 from replicated_exchange.cluster.codec import safe_repr
-from replicated_exchange.cluster.confirmed_losses import UNHELD, losses_of, unheld_loss
+from replicated_exchange.cluster.confirmed_losses import losses_of, unheld_loss
 from replicated_exchange.cluster.core import NodeCore, SitePart
 from replicated_exchange.cluster.directory import Learned, keep_in_background
 from replicated_exchange.cluster.disk_space import DiskSpace
 from replicated_exchange.cluster.errors import EntryFailed, NodeRemoved, Superseded
 from replicated_exchange.cluster.failed_entry import OF_THE_MACHINE, cause_of, failed_entry
+from replicated_exchange.cluster.gaps import UNHELD
 from replicated_exchange.cluster.guarded_clock import current_guard
 from replicated_exchange.cluster.interface import EventSink, LeaderTask, NodeRole
 from replicated_exchange.cluster.machine import system

@@ -7,8 +7,8 @@ from typing import Any, Final
 
 import click
 
-from replicated_exchange.cluster.confirmed_losses import MAY_BE_PAID
 from replicated_exchange.cluster.errors import Unreachable
+from replicated_exchange.cluster.gaps import MAY_BE_PAID
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.tools import admin
 from replicated_exchange.exchange import streams

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any
 
-from replicated_exchange.cluster.confirmed_losses import UNHELD
+from replicated_exchange.cluster.gaps import UNHELD
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.settings import Durability
 from replicated_exchange.cluster.tools import topology

@@ -12,7 +12,7 @@ from typing import Annotated, Any, Final, Literal, Protocol
 from msgspec import UNSET, Meta, Struct, UnsetType
 
 from replicated_exchange.cluster.codec import REASON_LENGTH
-from replicated_exchange.cluster.confirmed_losses import MAY_BE_PAID
+from replicated_exchange.cluster.gaps import MAY_BE_PAID
 from replicated_exchange.cluster.settings import Address
 from replicated_exchange.cluster.tools import admin
 from replicated_exchange.gateway.all_partitions.commands import Given, give

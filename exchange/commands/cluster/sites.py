@@ -13,9 +13,8 @@ from typing import Any, Final
 
 import click
 
-from replicated_exchange.cluster.confirmed_losses import UNHELD
 from replicated_exchange.cluster.directory import FILE_NAME as NODES_FILE
-from replicated_exchange.cluster.gaps import Gaps
+from replicated_exchange.cluster.gaps import UNHELD, Gaps
 from replicated_exchange.cluster.identity import listed
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.membership import Promotion
