@@ -1,0 +1,1 @@
+"""Bars of real prices, and the market that they imply."""
