@@ -6,6 +6,8 @@ Each name is imported at its first use, so importing the package takes no time.
 TYPE_CHECKING = False  # type checkers take it as True, and `typing` need not be imported
 if TYPE_CHECKING:
     from replicated_exchange.backtest import Strategy, StrategyError, backtest
+    from replicated_exchange.bars.reading import read_bars
+    from replicated_exchange.bars.series import BarsError
     from replicated_exchange.clients.async_trader import AsyncTrader
     from replicated_exchange.clients.errors import (
         ExchangeError,
@@ -21,6 +23,7 @@ if TYPE_CHECKING:
 
 _MODULES = {
     "AsyncTrader": "clients.async_trader",
+    "BarsError": "bars.series",
     "CommandFailed": "embedded.exchange",
     "EmbeddedError": "embedded.services",
     "Exchange": "embedded.exchange",
@@ -35,9 +38,11 @@ _MODULES = {
     "UpdatesLost": "clients.errors",
     "backtest": "backtest",
     "connect": "live.trader",
+    "read_bars": "bars.reading",
 }
 __all__ = [
     "AsyncTrader",
+    "BarsError",
     "CommandFailed",
     "EmbeddedError",
     "Exchange",
@@ -52,6 +57,7 @@ __all__ = [
     "UpdatesLost",
     "backtest",
     "connect",
+    "read_bars",
 ]
 
 
