@@ -89,6 +89,8 @@ class NewCommand(NamedTuple):
     one, because a node cannot refuse one of them without refusing the gateway."""
     is_known: Callable[[Any], bool] = lambda service: False
     """Whether the state shows that all nodes know the command, although the rules are earlier."""
+    earlier_since: int = 0
+    """The version that has added the kind with its `earlier_fields`."""
 
 
 class ServiceAccess:

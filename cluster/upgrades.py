@@ -118,8 +118,10 @@ class Upgrades:
     def _newer(self, command: Command, rules: int) -> NewCommand | None:
         given = given_command(command)
         new = self._new_commands.get(given[0])
-        if new is None or new.since <= rules or len(given) <= new.earlier_fields:
+        if new is None or new.since <= rules:
             return None
+        if len(given) <= new.earlier_fields:
+            return new._replace(since=new.earlier_since) if rules < new.earlier_since else None
         return None if new.is_known(self._replica.service) else new
 
     def _admitted(self, command: Command, rules: int) -> Command:

@@ -587,6 +587,25 @@ class Invitation(TypedDict):
     account: str
     team: str
     note: str
+    has_ranking: NotRequired[bool]
+
+
+class Customer(TypedDict):
+    user: str
+    account: str
+    digest: str
+    code_id: str
+    note: str
+    joined_s: int | None
+    alias: str
+    keys: int
+    value: int | None
+    result: int | None
+
+
+class Customers(Paged):
+    key_id: str
+    customers: Sequence[Customer]
 
 
 class Invitations(Paged):

@@ -96,6 +96,7 @@ _MAY_END_WITH: Final[dict[int, tuple[tuple[str, Any, Any], ...]]] = {
     CommandKind.SET_KYC_STATES: (("last_findings", tuple[_NAME, ...], ()),),
     CommandKind.END_DAY: (("ended_ns", int, 0),),
     CommandKind.CHANGE_ROUND: (("duration_s", int, 0),),
+    CommandKind.ADD_INVITATIONS: (("has_ranking", bool, False),),
     CommandKind.ADD_USER: (("firm", Annotated[str, _LONGEST], ""), ("key_end_s", int, 0)),
     CommandKind.ADD_USER_KEY: (("key_end_s", int, 0),),
     CommandKind.REPLACE_NUMBERED_ORDER: (("terms", _CHANGE, ()),),

@@ -290,6 +290,8 @@ class Rules:
         self.knows_who_added_viewers = since_6
         """The state records who has seen the password of a viewer of the operations page, because
         the viewer can become an operator."""
+        self.keeps_cohorts = since_7
+        """The state records the invitation code with which a customer has signed up."""
 
         # The state
         self.hashes_the_snapshot = since_5

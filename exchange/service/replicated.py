@@ -135,7 +135,7 @@ class ExchangeService(Service):
         int(CommandKind.ADD_USER_KEY): NewCommand(6, earlier_fields=3),
         int(CommandKind.SET_USER_ROLE): NewCommand(6),
         int(CommandKind.SET_SIGNUP_RULES): NewCommand(6),
-        int(CommandKind.ADD_INVITATIONS): NewCommand(6),
+        int(CommandKind.ADD_INVITATIONS): NewCommand(7, earlier_fields=5, earlier_since=6),
         int(CommandKind.REVOKE_INVITATION): NewCommand(6),
         int(CommandKind.SIGN_UP): NewCommand(6),
         int(CommandKind.SET_USER_ADDRESS): NewCommand(6),

@@ -27,8 +27,8 @@ class SetSignupRules(NamedTuple):
 
 class AddInvitations(NamedTuple):
     """Operator command: let each of some codes be used `uses` times until `end_s`, in s since 1970.
-    `codes` are rows of (digest of the code, account of a team or ""). Answered by no event of its
-    own, or by CommandRefused."""
+    `codes` are rows of (digest of the code, account of a team or ""). A further field may give the
+    customers of each code a ranking. Answered by no event of its own, or by CommandRefused."""
 
     kind: int
     codes: tuple[tuple[bytes, str], ...]

@@ -13,6 +13,7 @@ from replicated_exchange.oms.events.users import TO_WEB_GATEWAYS, UserRole
 from replicated_exchange.oms.handlers.accounts import set_limits
 from replicated_exchange.oms.handlers.reference_data import add_reference_data
 from replicated_exchange.oms.handlers.users import add_user
+from replicated_exchange.oms.state.cohorts import Invited
 from replicated_exchange.oms.state.customers_idle import add_customer
 from replicated_exchange.oms.state.exchange_state import ExchangeState
 from replicated_exchange.oms.state.signups import (
@@ -20,6 +21,7 @@ from replicated_exchange.oms.state.signups import (
     DIGEST_BYTES,
     SignupMode,
     SignupRefusal,
+    invitation_id,
 )
 from replicated_exchange.oms.state.users import web_session
 from replicated_exchange.oms.trading.payments import refusal_by_total
@@ -86,6 +88,10 @@ def sign_up(state: ExchangeState, command: Command) -> list[Event]:
     (kind, owner, _, *rest), *sessions = add_user(state, (CommandKind.ADD_USER, *trader))
     if not team:
         add_customer(state, name)
+    if invitation and state.rules.keeps_cohorts:
+        use = invitation_id(digest), invitation.used + 1, state.last_time_ns // 10**9
+        opened = ("", 0) if team else (name, signups.rules.cash)
+        state.cohorts.add(Invited(user, *use, *opened), invitation.note, invitation.has_ranking)
     return [*events, *sessions, (kind, owner, attempt_id, *rest)]
 
 

@@ -140,6 +140,7 @@ def revoke_user(state: ExchangeState, command: Command) -> list[Event]:
     generation = state.restores.generation_after(user.generation)
     nobody = User(name, user.account, int(UserRole.NOBODY), generation, "", ())
     state.signups.forget(name)
+    state.cohorts.forget(name)
     events = put_user(state, nobody._replace(firm=user.firm))
     if (user.account and state.rules.reports_revocations) or _is_reported_officer(state, user):
         events.append((int(EventKind.USER_REVOKED), "", name, user.account))

@@ -26,9 +26,10 @@ from replicated_exchange.oms.handlers.accounts import (
 from replicated_exchange.oms.handlers.users import active_user
 from replicated_exchange.oms.local_time import time_text
 from replicated_exchange.oms.operators.accounts import type_text
-from replicated_exchange.oms.operators.declaration import WARNING, OperatorCommand
+from replicated_exchange.oms.operators.declaration import WARNING, OperatorCommand, Sender
 from replicated_exchange.oms.operators.settings import table_text
 from replicated_exchange.oms.price import format_exactly
+from replicated_exchange.oms.state.competition import TEAMS_MAX
 from replicated_exchange.oms.state.exchange_state import ExchangeState
 from replicated_exchange.oms.state.reference_data import Account, account_problems
 from replicated_exchange.oms.state.signups import (
@@ -108,20 +109,24 @@ def _ended(state: ExchangeState) -> list[str]:
 
 
 def _check_invitations(state: ExchangeState, command: Command) -> None:
-    asked, known = AddInvitations(*command), state.signups.invitations
+    asked, known = AddInvitations(*command[:5]), state.signups.invitations
     if not 1 <= len(asked.codes) <= INVITATIONS_TOGETHER:
         raise RefusedError(f"a command adds 1 to {INVITATIONS_TOGETHER} invitation codes")
     if asked.uses < 1 or not state.last_time_ns // 10**9 < asked.end_s < LAST_KEY_END_S:
         raise RefusedError("a code has at least one use, and ends between now and the year 2200")
     refuse_if(note_problem(asked.note))
     ids = {invitation_id(digest) for digest, _ in asked.codes if len(digest) == DIGEST_BYTES}
-    if len(ids) < len(asked.codes) or any(each in known for each in ids):
+    if len(ids) < len(asked.codes) or any(
+        each in known or each in state.cohorts.by_code for each in ids
+    ):
         raise RefusedError("a code is invalid, or exists already: make new codes")
     for _, team in asked.codes:
         if team and team not in state.competition.teams:
             raise RefusedError(
                 f"no team has the account {team}: `exchange accounts ranking` lists the teams"
             )
+    if any(command[5:]):
+        _check_ranking(state, asked)
     excess = len(known) + len(ids) - INVITATIONS_MAX
     if excess > 0 and excess > len(_ended(state)):
         raise RefusedError(
@@ -130,15 +135,29 @@ def _check_invitations(state: ExchangeState, command: Command) -> None:
         )
 
 
+def _check_ranking(state: ExchangeState, asked: AddInvitations) -> None:
+    if state.partitions.peers:
+        raise RefusedError(
+            "a ranking values all accounts at one moment, which partitions do not share: make the "
+            "code without a ranking"
+        )
+    if any(team for _, team in asked.codes):
+        raise RefusedError("a team has the ranking of the competition: make its code without one")
+    if not 2 <= asked.uses <= TEAMS_MAX:
+        raise RefusedError(
+            f"a ranking compares the customers of one code: give the code 2 to {TEAMS_MAX:,} uses"
+        )
+
+
 def _add_invitations(state: ExchangeState, command: Command) -> list[Event]:
     """Codes that have ended stay in the list until their room is needed."""
     _check_invitations(state, command)
-    asked, signups = AddInvitations(*command), state.signups
+    asked, signups = AddInvitations(*command[:5]), state.signups
     if len(signups.invitations) + len(asked.codes) > INVITATIONS_MAX:
         for key in _ended(state):
             del signups.invitations[key]
     for digest, team in asked.codes:
-        signups.put_invitation(Invitation(digest, team, asked.uses, 0, asked.end_s, asked.note))
+        signups.put_invitation(Invitation(digest, team, asked.uses, 0, *command[3:]))
     return []
 
 
@@ -146,12 +165,15 @@ def _code_text(digest: bytes, team: str) -> str:
     return invitation_id(digest) + f" --team {team}" * bool(team)
 
 
-def _invitations_text(codes: Sequence[Any] | int, uses: int, end_s: int, note: str) -> str:
-    return f"{table_text('users signup invite', codes, _code_text)} --uses {uses}"
+def _invitations_text(
+    codes: Sequence[Any] | int, uses: int, end_s: int, note: str, has_ranking: bool = False
+) -> str:
+    options = f"--uses {uses}{' --ranking' * has_ranking}"
+    return f"{table_text('users signup invite', codes, _code_text)} {options}"
 
 
 def _invitation_rows(state: ExchangeState, command: Command) -> Iterator[str]:
-    asked = AddInvitations(*command)
+    asked = AddInvitations(*command[:5])
     if 0 < asked.end_s < LAST_KEY_END_S:
         note = f": {asked.note!r}" if asked.note else ""
         yield f"valid until {time_text(asked.end_s * 10**9)}{note}"
@@ -213,6 +235,7 @@ COMMANDS: Final = (
         text=_invitations_text,
         alone=False,
         audience=Audience.ALL_ROLES,
+        senders=Sender.VERBS | Sender.PAGE,
         check=_check_invitations,
         rows=_invitation_rows,
         is_idempotent=True,
@@ -223,6 +246,7 @@ COMMANDS: Final = (
         text=lambda key: f"users signup revoke {key}",
         alone=True,
         audience=Audience.ALL_ROLES,
+        senders=Sender.VERBS | Sender.PAGE,
     ),
     OperatorCommand(
         kind=CommandKind.SET_USER_ADDRESS,

@@ -76,6 +76,7 @@ def invitations_page(state: ExchangeState, first: int) -> answers.Invitations:
             "account": each.team,
             "team": teams[each.team].name if each.team in teams else "",
             "note": each.note,
+            "has_ranking": each.has_ranking,
         }
         for key, each in islice(invitations.items(), first, first + INVITATIONS_PER_PAGE)
     ]

@@ -39,6 +39,7 @@ from replicated_exchange.oms.queries.clearing import (
     takes_receivables,
     withheld_page,
 )
+from replicated_exchange.oms.queries.cohorts import code_ranking, customers_page, ranked_code
 from replicated_exchange.oms.queries.competition import (
     competition_facts,
     round_facts,
@@ -114,6 +115,8 @@ QUERIES: Final[dict[str, Callable[..., Any]]] = dict(
         catalog.SESSION_ACCOUNTS.answered_by(session_accounts),
         catalog.LIVE_INSTRUMENTS.answered_by(live_instruments),
         catalog.RANKING.answered_by(round_for_teams),
+        catalog.RANKED_CODE.answered_by(ranked_code),
+        catalog.CODE_RANKING.answered_by(code_ranking),
         catalog.TRADING_DAY.answered_by(day_and_sessions),
         catalog.RESTORED_S.answered_by(lambda state: state.restores.restored_s),
         catalog.LOST_HISTORY.answered_by(loss_facts),
@@ -175,6 +178,7 @@ OPERATOR_QUERIES: Final[dict[str, Callable[..., Any]]] = dict(
         catalog.KYC_OF.answered_by(kyc_facts),
         catalog.SIGNUPS.answered_by(signup_summary),
         catalog.INVITATIONS.answered_by(invitations_page),
+        catalog.CUSTOMERS.answered_by(customers_page),
         catalog.USER_AT_ADDRESS.answered_by(user_at_address),
         catalog.COMPETITION.answered_by(competition_facts),
         catalog.ROUND.answered_by(round_facts),

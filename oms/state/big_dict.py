@@ -77,6 +77,13 @@ class BigDict(MutableMapping[K, V]):
     def items(self) -> ItemsView[K, V]:
         return _Items(self)
 
+    def keys_from_last(self, skipped: int) -> Iterator[K]:
+        """The keys backwards, without the last `skipped`. It costs as much as `values_from`."""
+        for each in reversed(self.dicts):
+            if skipped < len(each):
+                yield from islice(reversed(each), skipped, None)
+            skipped = max(skipped - len(each), 0)
+
     def values_from(self, first: int) -> Iterator[V]:
         """The values from this index on. It passes over at most one dict to find the first."""
         for each in self.dicts:

@@ -49,6 +49,7 @@ from replicated_exchange.oms.state.bookings import Bookings
 from replicated_exchange.oms.state.cancels import Cancels
 from replicated_exchange.oms.state.clearing import Clearing
 from replicated_exchange.oms.state.closes import Closes
+from replicated_exchange.oms.state.cohorts import Cohorts
 from replicated_exchange.oms.state.compact import CompactSession
 from replicated_exchange.oms.state.compact_books import CompactBook, CompactOrderSet, CompactPool
 from replicated_exchange.oms.state.competition import Competition
@@ -157,6 +158,7 @@ class ExchangeState:
     watchlists: Watchlists = field(default_factory=Watchlists)
     users: Users = field(default_factory=Users)
     signups: Signups = field(default_factory=Signups)
+    cohorts: Cohorts = field(default_factory=Cohorts)
     firm_actions: FirmActions = field(default_factory=FirmActions)
     competition: Competition = field(default_factory=Competition)
     fair_access: FairAccess = field(default_factory=FairAccess)

@@ -62,6 +62,7 @@ class Invitation(NamedTuple):
     used: int
     end_s: int
     note: str
+    has_ranking: bool = False
 
     def is_usable(self, now_ns: int) -> bool:
         return self.used < self.uses and now_ns < self.end_s * 10**9
@@ -99,7 +100,8 @@ class Signups:
     def rows(self) -> Iterator[tuple[Any, ...]]:
         if self.rules != SignupRules() or self.key_id or self.invitations:
             yield tuple(self.rules), self.accounts, self.key_id, len(self.invitations)
-            yield from map(tuple, self.invitations.values())
+            for each in self.invitations.values():  # the nodes of rules 6 know no ranking
+                yield tuple(each) if each.has_ranking else each[:-1]
             yield from self._digests.items()
 
     def put_invitation(self, invitation: Invitation) -> None:
@@ -113,6 +115,15 @@ class Signups:
     def addresses(self) -> int:
         """The number of users who have an address."""
         return len(self._digests)
+
+    @property
+    def digests(self) -> BigDict[str, bytes]:
+        """By user, to be read only."""
+        return self._digests
+
+    def address_digest(self, name: str) -> bytes:
+        """Empty for a user without an address."""
+        return self._digests.get(name, b"")[:DIGEST_BYTES]
 
     def takes_key(self, key_id: str) -> bool:
         """Whether digests of this key can be compared with the stored ones."""

@@ -36,7 +36,7 @@ _CAPITAL: Final = (
     *(BookingReason.SHARES_IN, BookingReason.SHARES_OUT, BookingReason.REVERSAL),
     BookingReason.CORRECTION,
 )
-"""These bookings are no part of a team's result."""
+"""These bookings are no part of the result in a ranking."""
 _OF_TRADES: Final = (BookingReason.ALLOCATION, BookingReason.BUST_ADJUSTMENT)
 _PAYMENTS: Final = (BookingReason.DEPOSIT, BookingReason.TRANSFER)
 
@@ -145,7 +145,9 @@ def report_booking(
     note_booking(state, account, reason, (amount, symbol, quantity), reference)
     if state.partitions.peers and state.partitions.is_home and amount > 0 and reason in _PAYMENTS:
         ask_for_turnover(state, account.name)
-    if reason in _CAPITAL and (team := state.competition.teams.get(account.name)) is not None:
+    if reason in _CAPITAL and (
+        team := state.competition.teams.get(account.name) or state.cohorts.of_account(account.name)
+    ):
         worth = 0 if position is None else quantity * position.mark
         team.capital = clamped(team.capital + amount + worth)
     balances = clamped(account.cash), 0 if position is None else clamped(position.quantity)

@@ -245,6 +245,8 @@ MAY_ASK: Final = {
     "firm": WITH_A_ROLE | {"node"},  # without values; with them, only a web gateway
     "signup": WITH_A_ROLE | {"node"},  # the same
     "ranking": WITH_A_ROLE | {"node"},  # the same
+    "ranked_code": WITH_A_ROLE | {"node"},  # the same
+    "code_ranking": WITH_A_ROLE | {"node"},  # the same
     "shown_sessions": WITH_A_ROLE | {"node"},  # the same
     "credentials": WITH_A_ROLE | {"node"},  # with values, only the process of these users
     "outline": WITH_A_ROLE | {"node"},
@@ -325,6 +327,7 @@ MAY_ASK: Final = {
     "kyc": {"operator", "page"},
     "kyc_of": {"operator", "page"},
     "signups": {"operator", "page"},
+    "customers": {"operator", "page"},
     "invitations": {"operator", "page"},
     "user_at_address": {"operator", "page"},
     "open_orders": {"operator", "page", "recorder"},
@@ -503,7 +506,7 @@ def test_the_page_submits_its_actions_and_no_other() -> None:
         CommandKind.CATCH_UP,  # after a close that no relay delivers
         *(CommandKind.SET_TRADING_STATE, CommandKind.RESUME_TRADING, CommandKind.SET_STATUS),
         *(CommandKind.APPROVE_CHANGE, CommandKind.ADJUST_CASH, CommandKind.SET_LIMITS),
-        CommandKind.RESET_FACTOR,
+        *(CommandKind.RESET_FACTOR, CommandKind.ADD_INVITATIONS, CommandKind.REVOKE_INVITATION),
         *(CommandKind.SET_STATUS_AS_FIRM, CommandKind.BUST_TRADE, CommandKind.BUST_TRADES),
         *(CommandKind.SETTLE, CommandKind.BUY_IN, CommandKind.NOTE_CLEARING),
         CommandKind.SELL_OUT,

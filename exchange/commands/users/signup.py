@@ -180,6 +180,7 @@ def close(config: Config) -> None:
 )
 @click.option("--all-teams", is_flag=True, help="The same for each team.")
 @click.option("--note", default="", help="A remark for the list of codes. It must name no person.")
+@click.option("--ranking", is_flag=True, help="The customers of a code see each other's results.")
 def invite(
     config: Config,
     count: int,
@@ -188,6 +189,7 @@ def invite(
     teams: tuple[str, ...],
     all_teams: bool,
     note: str,
+    ranking: bool,
 ) -> None:
     """Make invitation codes; they are printed once."""
     if not config.signup.is_enabled:
@@ -201,7 +203,10 @@ def invite(
         config,
         [(code_digest(code), account) for code, account in codes],
         INVITATIONS_TOGETHER,
-        lambda part: AddInvitations(CommandKind.ADD_INVITATIONS, part, uses, end_s, note),
+        lambda part: (
+            *AddInvitations(CommandKind.ADD_INVITATIONS, part, uses, end_s, note),
+            *[True] * ranking,
+        ),
     )
     rows = [
         {
@@ -244,10 +249,12 @@ def codes(config: Config) -> None:
     """Show the invitation codes by their ids, and how often each was used."""
     rows = ask_all(config, catalog.INVITATIONS)["invitations"]
     cells = (
-        row | {"until": _time(row["end_s"]), "usable": "yes" if row["is_usable"] else "no"}
+        row
+        | {"until": _time(row["end_s"]), "usable": "yes" if row["is_usable"] else "no"}
+        | {"ranking": "yes" if row.get("has_ranking") else "no"}
         for row in rows
     )
-    columns = ["id", "usable", "used", "uses", "until", "team", "note"]
+    columns = ["id", "usable", "used", "uses", "until", "team", "ranking", "note"]
     report({"invitations": rows}, Table("invitation codes", cells, columns))
 
 

@@ -1,4 +1,4 @@
-/** The ranking of a competition. Only the users of its teams get one. */
+/** The ranking of a competition's teams, or of the customers of one invitation code. */
 
 import { html, useEffect, useState } from "./vendor/preact-htm.js";
 import { countText, direction, moneyText, toUnits } from "./numbers.js";
@@ -15,10 +15,10 @@ const LAST_S = 60;
 /**
  * @typedef {{rank: number, team: string, result: string, returnPercent: string | null, value: string, isOwn: boolean}} Team
  * @typedef {{round: number | null, rounds: number[], started: string | null, ended: string | null, total: number,
- *   own: Team | null, teams: Team[]}} Standings
+ *   own: Team | null, teams: Team[], isOfCode?: boolean}} Standings
  */
 
-/** Whether the user belongs to a team. A team's account is one from its start, so one answer is enough. */
+/** Whether the user is in a ranking. An account is in it from its start, so one answer is enough. */
 export function useIsTeam() {
   const [isTeam, setIsTeam] = useState(false);
   useEffect(() => {
@@ -87,7 +87,8 @@ function cells({ rank, team, result, returnPercent, value, isOwn }) {
 }
 
 /** @param {Standings} standings */
-function summary({ started, ended, own, total }) {
+function summary({ started, ended, own, total, isOfCode }) {
+  if (isOfCode && own) return `You are ${own.team}, with rank ${countText(own.rank)} of ${countText(total)}. Results are without deposits and withdrawals. The others see only this name.`;
   const time = namedTime(ended ?? started ?? "");
   const place = own ? `${own.team} has rank ${countText(own.rank)} of ${countText(total)}. ` : "";
   return `${place}${ended ? `Final as of ${time}.` : `Results since ${time}, without deposits and withdrawals.`}`;
@@ -130,15 +131,15 @@ export function Ranking() {
       <section class="panel" aria-label="Ranking">
         <header>
           <h2>Ranking</h2>
-          <select aria-label="Round" value=${round || standings?.round} onChange=${choose}>
+          ${!standings?.isOfCode && html`<select aria-label="Round" value=${round || standings?.round} onChange=${choose}>
             ${rounds.map((each) => html`<option value=${each}>Round ${each}</option>`)}
-          </select>
+          </select>`}
         </header>
         <p class="summary">${problem ? `The ranking may be out of date: ${problem}` : standings ? summary(standings) : "Loading …"}</p>
         <div class="body scrolls" tabindex="0">
           ${standings && html`
-            <${Table} caption="Teams by their result" rows=${standings.teams} cells=${cells} keyOf=${(/** @type {Team} */ each) => each.team}
-              heads=${["Rank#", "Team", "Result#", "Return#", "~Value#"]} />
+            <${Table} caption=${`${standings.isOfCode ? "Traders" : "Teams"} by their result`} rows=${standings.teams} cells=${cells} keyOf=${(/** @type {Team} */ each) => each.team}
+              heads=${["Rank#", standings.isOfCode ? "Name" : "Team", "Result#", "Return#", "~Value#"]} />
           `}
         </div>
       </section>

@@ -1,4 +1,4 @@
-"""`/v1/ranking`: the teams of a competition see who leads. See docs/use/competition.md.
+"""`/v1/ranking`: the teams of a competition, or the customers of one code, see who leads.
 
 The nodes hold the ranking, so all gateways give the same one. Hundreds of pages ask for it at once,
 and share one query.
@@ -15,6 +15,7 @@ from replicated_exchange.gateway.http.endpoint import Access, Call, Route
 from replicated_exchange.gateway.http.errors import ApiError, Code
 from replicated_exchange.gateway.web.order_entry import WebOrderEntry
 from replicated_exchange.oms.events.users import TO_WEB_GATEWAYS
+from replicated_exchange.oms.handlers.signup import CUSTOMER_NAME
 from replicated_exchange.oms.local_time import time_text
 from replicated_exchange.oms.price import decimal_text, money_text
 from replicated_exchange.oms.queries import catalog
@@ -48,7 +49,8 @@ class TeamResult(Struct):
 
 
 class Ranking(Struct):
-    """Only the users of teams get a ranking. For all others `round` is null and the lists empty.
+    """Only the users of teams, and the customers of an invitation code with a ranking (`isOfCode`),
+    get one. For all others `round` is null and the lists empty.
     `ended` is null until the ranking is final, and `ends` is null unless a timer runs. `total`
     counts the teams beyond `limit`, too."""
 
@@ -60,6 +62,7 @@ class Ranking(Struct):
     own: TeamResult | None
     teams: list[TeamResult]
     ends: str | None = None
+    isOfCode: bool = False
 
 
 class _Round(NamedTuple):
@@ -74,11 +77,11 @@ class RankingHandlers:
 
     def __init__(self, entry: WebOrderEntry) -> None:
         self._entry = entry
-        self._gathering: dict[int, asyncio.Task[_Round | None]] = {}
+        self._gathering: dict[int | str, asyncio.Task[_Round | None]] = {}
 
     def routes(self) -> list[Route]:
         """The routes of this file."""
-        summary = "Show the ranking of the competition"
+        summary = "Show the ranking of the competition, or of the invitation code"
         return [
             Route(
                 *("GET", "/v1/ranking", self.ranking, summary, Access.VIEWER),
@@ -91,7 +94,8 @@ class RankingHandlers:
         """GET /v1/ranking."""
         query: RankingQuery = call.query
         account = call.identity.user.account
-        found = await self._round(0)
+        code_id = await self._code_of(account)
+        found = await self._round(code_id or 0)
         if account not in found.viewers:
             return Ranking(None, [], None, None, 0, None, [])
         if query.round not in (0, found.facts["round"]):
@@ -112,29 +116,56 @@ class RankingHandlers:
         times = time_text(facts["started_ns"]), ended
         ends = time_text(ends_ns) if (ends_ns := facts.get("ends_ns")) else None
         return Ranking(
-            facts["round"], [*facts["rounds"]], *times, len(found.rows), own, teams, ends
+            facts["round"],
+            [*facts["rounds"]],
+            *times,
+            len(found.rows),
+            own,
+            teams,
+            ends,
+            bool(code_id),
         )
 
-    async def _round(self, number: int) -> _Round:
-        """A round as the nodes have it after the start of this call."""
+    async def _code_of(self, account: str) -> str:
+        if not CUSTOMER_NAME.fullmatch(account):
+            return ""
+        try:
+            return await catalog.RANKED_CODE.query(
+                self._entry.cluster.query, TO_WEB_GATEWAYS, account
+            )
+        except ValueError:  # a node of release 0.4
+            return ""
+        except TimeoutError as error:
+            raise _away() from error
+
+    async def _round(self, number: int | str) -> _Round:
+        """A round, or the ranking of a code, as the nodes have it after the start of this call."""
         if number not in self._gathering:
             self._gathering[number] = asyncio.create_task(self._read(number))
         found = await asyncio.shield(self._gathering[number])
         if found is None:
-            detail = "no node of the exchange answers: ask again"
-            raise ApiError(Code.EXCHANGE_AWAY, detail, headers={"Retry-After": "1"})
+            raise _away()
         return found
 
-    async def _read(self, number: int) -> _Round | None:
+    async def _read(self, number: int | str) -> _Round | None:
         await asyncio.tasks.sleep(_GATHER_S)
         del self._gathering[number]
+        ask = self._entry.cluster.query
         try:
-            facts = await catalog.RANKING.query(self._entry.cluster.query, TO_WEB_GATEWAYS, number)
+            if isinstance(number, str):
+                facts = await catalog.CODE_RANKING.query(ask, TO_WEB_GATEWAYS, number)
+            else:
+                facts = await catalog.RANKING.query(ask, TO_WEB_GATEWAYS, number)
         except (TimeoutError, ValueError):
             return None
         rows = ranked(facts["standings"])
         by_account = {row.account: (place, row) for place, row in enumerate(rows)}
         return _Round(facts, frozenset(facts["accounts"]), [*map(_result_of, rows)], by_account)
+
+
+def _away() -> ApiError:
+    detail = "no node of the exchange answers: ask again"
+    return ApiError(Code.EXCHANGE_AWAY, detail, headers={"Retry-After": "1"})
 
 
 def _result_of(row: Ranked, is_own: bool = False) -> TeamResult:

@@ -60,6 +60,7 @@ from replicated_exchange.oms.state.bookings import Bookings
 from replicated_exchange.oms.state.cancels import Cancels
 from replicated_exchange.oms.state.clearing import Clearing
 from replicated_exchange.oms.state.closes import Closes
+from replicated_exchange.oms.state.cohorts import Cohorts
 from replicated_exchange.oms.state.competition import Competition
 from replicated_exchange.oms.state.corporate_action_adjustments import Adjustments
 from replicated_exchange.oms.state.dates import Dates
@@ -201,6 +202,7 @@ SECTIONS: Final[dict[str, Callable[[Iterable[Part]], Any]]] = {
     "stop_edges": StopEdges,
     "debts": Debts,
     "signups": Signups,
+    "cohorts": Cohorts,
     "partitions": Partitions,
     "summaries": Summaries,
 }
