@@ -67,6 +67,8 @@ class System:
     write_log: Callable[[logging.LogRecord], None] | None = None
     """Gets the records from `log_level` on, in place of the loggers of the process."""
     log_level = logging.WARNING
+    client_time_ns: Callable[[], int] | None = None
+    """The wall clock of outside programs, if the exchange has a time of its own."""
 
     def __init__(self) -> None:
         self.machine_time_ns: Callable[[], int] = real.time_ns
@@ -204,6 +206,25 @@ def time_ns() -> int:
 def time() -> float:
     """The wall clock in seconds."""
     return _current().time_ns() / 1e9
+
+
+def client_time_ns() -> int:
+    """The wall clock that clients have, for the times of sessions and logins. It differs from
+    `time_ns` only in an embedded exchange that runs at the real pace from a chosen time."""
+    own = _current()
+    return (own.client_time_ns or own.time_ns)()
+
+
+def client_time() -> float:
+    """The same in seconds."""
+    own = _current()
+    return (own.client_time_ns or own.time_ns)() / 1e9
+
+
+def ahead_of_clients_ns() -> int:
+    """How far `time_ns` is ahead of `client_time_ns`."""
+    own = _current()
+    return own.time_ns() - own.client_time_ns() if own.client_time_ns else 0
 
 
 def now(zone: tzinfo) -> datetime:

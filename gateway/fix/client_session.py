@@ -237,7 +237,8 @@ class ClientSession:
 
     def begin_trading_day(self, transact_time: str) -> None:
         """Start a trading day: ClOrdIDs are free again, and older resent orders are rejected."""
-        self._day_began_ns = parse_utc_timestamp(transact_time) or 0
+        began_ns = parse_utc_timestamp(transact_time) or 0
+        self._day_began_ns = began_ns - system.ahead_of_clients_ns()
         self._describe_sender()
 
     def send(

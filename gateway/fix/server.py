@@ -107,7 +107,7 @@ class FixGateway(SessionGateway[FixGatewaySettings]):
             backend,
             FaultInjector if self._purpose is Purpose.TEST_EXCHANGE else None,
             recorder,
-            clock_ns=system.current().time_ns,
+            clock_ns=system.current().client_time_ns or system.current().time_ns,
             call_soon=asyncio.get_running_loop().call_soon,
             run_aside=self._threads.run_aside,
             observe_latency_s=self._metrics.observe_latency_s,

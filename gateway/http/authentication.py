@@ -149,7 +149,7 @@ class Authentication:
 
     def by_token(self, token: str) -> Identity | None:
         """The owner of a token; None if it has expired or ended."""
-        claims = self.tokens.check(token, system.time())
+        claims = self.tokens.check(token, system.client_time())
         user = None if claims is None else self._users.get(claims.sub)
         if claims is None or user is None or self.directory.distrust:
             return None
@@ -202,7 +202,7 @@ class Authentication:
         self, user: User, key_id: str, lasts_s: int, pending: Pending = Pending.NOTHING
     ) -> tuple[str, Identity]:
         """Return a new token for a user, and the identity that it proves."""
-        now_ns = system.time_ns()
+        now_ns = system.client_time_ns()
         now_s = now_ns // _NS_PER_S
         # A process whose clock is ahead may have numbered the ended logins.
         login = max(now_ns, max(user.ended_logins, default=0) + 1)
@@ -229,7 +229,7 @@ class Authentication:
 
     def renewed(self, identity: Identity) -> Identity | None:
         """The result of `identify` if the credentials of an open stream were shown again."""
-        is_expired = identity.claims is not None and identity.claims.exp <= system.time()
+        is_expired = identity.claims is not None and identity.claims.exp <= system.client_time()
         user = self._users.get(identity.user.name)
         if user is None or is_expired or self.directory.distrust or not self.is_valid(identity):
             return None

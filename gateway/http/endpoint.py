@@ -286,7 +286,7 @@ class Endpoints:
                 raise ApiError(Code.LOGIN_PENDING)
             return NOBODY
         limit = self._limit_of(identity.user)
-        remaining, reset_s, wait_s = limit.take(identity.rate_key, system.time())
+        remaining, reset_s, wait_s = limit.take(identity.rate_key, system.client_time())
         headers["X-RateLimit-Limit"] = str(limit.burst)
         headers["X-RateLimit-Remaining"] = str(remaining)
         headers["X-RateLimit-Reset"] = str(reset_s)

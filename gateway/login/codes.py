@@ -83,7 +83,7 @@ def _digest(typed: str) -> bytes:
 class Codes:
     """Checks the codes of users, and encrypts their secrets with the key in a file."""
 
-    def __init__(self, key_file: Path, clock_ns: Callable[[], int] = system.time_ns) -> None:
+    def __init__(self, key_file: Path, clock_ns: Callable[[], int] = system.client_time_ns) -> None:
         """The file is made with the first secret. It is read at each use, so a copy from another
         machine takes effect at once."""
         self._key_file = key_file

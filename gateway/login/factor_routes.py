@@ -137,7 +137,7 @@ class FactorHandlers:
         user = person_in(call)
         asked: FirstCode = call.body
         secret = self._logins.tickets.read(asked.ticket, _purpose(user))
-        step = 0 if secret is None else codes.step_of(secret, asked.code, system.time())
+        step = 0 if secret is None else codes.step_of(secret, asked.code, system.client_time())
         if secret is None or not step:
             raise ApiError(Code.WRONG_CODE)
         return await self._set(user, step, self._logins.codes.sealed(user.name, secret))
@@ -224,7 +224,7 @@ async def confirmed(logins: Logins, call: Call) -> User:
 def _confirmation(identity: Identity) -> _Confirmation:
     if identity.user.has_factor:
         return "code"
-    if identity.claims is not None and system.time() < identity.claims.iat + PENDING_S:
+    if identity.claims is not None and system.client_time() < identity.claims.iat + PENDING_S:
         return "nothing"
     return "login" if identity.user.subject else "password"
 

@@ -45,7 +45,7 @@ class Flow(NamedTuple):
     @classmethod
     def new(cls, redirect_uri: str, *, must_ask: bool = False) -> Flow:
         state, nonce, verifier = (system.token_urlsafe(32) for _ in range(3))
-        return cls(state, nonce, verifier, redirect_uri, system.time() if must_ask else 0)
+        return cls(state, nonce, verifier, redirect_uri, system.client_time() if must_ask else 0)
 
 
 class _Metadata(msgspec.Struct):
@@ -111,7 +111,7 @@ class Provider:
             *(settings.provider_issuer, client_id, flow.nonce, flow.asked_at_s),
             needs_auth_time=settings.provider_always_asks,
         )
-        return subject_in(tokens.id_token, keys, expected, system.time())
+        return subject_in(tokens.id_token, keys, expected, system.client_time())
 
     def _secret(self) -> str:
         path = self._settings.provider_secret_file

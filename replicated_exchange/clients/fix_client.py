@@ -120,7 +120,7 @@ class FixClient:
         two addresses in turn, and waits at each for one heartbeat interval at most."""
         self.address, self._spare = address, spare
         self.comp_id = comp_id
-        self.clock_ns = system.time_ns
+        self.clock_ns = system.client_time_ns
         self.traffic = Traffic()
         self.disconnects = 0
         self.last_logout_text = ""

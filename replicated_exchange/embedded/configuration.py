@@ -49,11 +49,9 @@ _SHARED_LOOP: Final = {
     "fix.test_exchange": True,
 }
 """Idle nodes leave the processor to the user's code, and their files are small."""
-_VIRTUAL_TIME: Final = {
-    "cluster.heartbeat_ms": 500,
-    "cluster.suspect_after_ms": 1_500,
-    "trading_day.call_after_outage_s": 0,  # a jump is no outage
-}
+_JUMPS: Final = {"trading_day.call_after_outage_s": 0}
+"""A jump is no outage."""
+_VIRTUAL_TIME: Final = {"cluster.heartbeat_ms": 500, "cluster.suspect_after_ms": 1_500, **_JUMPS}
 _OF_THE_INSTALLATION: Final = (
     *("data_dir", "base_port", "addresses", "sites", "tls", "login", "tuning", "venues"),
     *("routing", "store", "kafka", "notifications", "signup", "archive"),
@@ -72,6 +70,7 @@ def write_configuration(
     accounts: Members | None,
     settings: Mapping[str, Any],
     is_virtual: bool,
+    is_paced: bool = False,
     spares: bool = False,
     partitions: int | None = None,
 ) -> Config:
@@ -84,6 +83,8 @@ def write_configuration(
         _update(document, {"addresses": sample["addresses"], **own, **_SHARED_LOOP})
         _update(document, {"store.holds_events": True})
         _update(document, (_VIRTUAL_TIME if is_virtual else {}) | ({} if source else RETENTIONS))
+        if is_paced:
+            _update(document, _JUMPS)
         if spares:
             _update(document, SPARES | {"fix.test_exchange": False})
         if instruments is not None:

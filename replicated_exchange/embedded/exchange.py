@@ -12,6 +12,7 @@ import os
 import shlex
 import shutil
 import tempfile
+import warnings
 from collections.abc import Callable, Mapping
 from datetime import UTC, date, datetime, time, timedelta, tzinfo
 from pathlib import Path
@@ -19,6 +20,7 @@ from typing import Any, Final, NamedTuple, Never, Self
 
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.settings import Address
+from replicated_exchange.embedded.clock import PacedClock
 from replicated_exchange.embedded.commands import Command, Outcome
 from replicated_exchange.embedded.configuration import Members, write_configuration, write_positions
 from replicated_exchange.embedded.driver import Driver
@@ -72,7 +74,8 @@ class Exchange:
     of 127.0.0.1. It is ready when the constructor returns, and runs until `close`.
 
     `start` selects virtual time, and is a time in the exchange's zone unless it names another. With
-    the same `start` and `seed`, the same calls give the same results.
+    the same `start` and `seed`, the same calls give the same results. With `real_pace`, time runs
+    by itself from `start` on, so that outside clients can connect, and it can still jump.
 
     `instruments` and `accounts` are lists of names, dicts, or CSV files. `positions` are the shares
     that accounts start with: {"ACC1": {"AAPL": 100}}. `settings` are keys of exchange.toml, such as
@@ -98,9 +101,15 @@ class Exchange:
         folder: str | Path | None = None,
         spares: bool = False,
         partitions: int | None = None,
+        real_pace: bool = False,
         **unknown: Never,  # a type error, and at run time a sentence with the nearest name
     ) -> None:
         _check_arguments(unknown, start, seed, settings, traders)
+        if type(real_pace) is not bool:
+            raise ValueError(f"real_pace is {real_pace!r}: give True or False")
+        if real_pace and seed is not None:
+            raise ValueError("a run at the real pace does not repeat: leave out seed or real_pace")
+        is_virtual = start is not None and not real_pace
         if partitions is not None and type(partitions) is not int:
             raise ValueError(f"partitions is {partitions!r}: give a number, such as 2")
         self._at_close = at_close = contextlib.ExitStack()
@@ -111,7 +120,8 @@ class Exchange:
         try:
             self.folder = _own_folder(folder, at_close)
             """Has exchange.toml, and the data and logs."""
-            loop = EmbeddedLoop(None if start is None else 0, None if start is None else seed or 0)
+            paced = PacedClock() if real_pace else None
+            loop = EmbeddedLoop(0, seed or 0) if is_virtual else EmbeddedLoop(paced=paced)
             self._driver = Driver(loop)
             at_close.callback(self._driver.close)
 
@@ -122,7 +132,8 @@ class Exchange:
                     instruments=instruments,
                     accounts=accounts,
                     settings=settings or {},
-                    is_virtual=start is not None,
+                    is_virtual=is_virtual,
+                    is_paced=real_pace,
                     spares=spares,
                     partitions=partitions,
                 )
@@ -152,6 +163,10 @@ class Exchange:
     @property
     def fix_address(self) -> Address:
         """Host and port of order entry over FIX. With spares, of the gateway that serves now."""
+        self._warn_if_virtual()
+        return self._serving_fix()
+
+    def _serving_fix(self) -> Address:
         first = self._config.process(FIX)
         serving = self._services.serving(first)
         return (serving.process if serving else first).addresses["fix"]
@@ -164,11 +179,13 @@ class Exchange:
     @property
     def ouch_address(self) -> Address:
         """Host and port of order entry over OUCH. `address` has those of further partitions."""
+        self._warn_if_virtual()
         return self._config.addresses.ouch[0]
 
     @property
     def web_url(self) -> str:
         """The web gateway: the trading page, /v1, and Alpaca's /v2."""
+        self._warn_if_virtual()
         return self._web_urls()[0]
 
     @property
@@ -214,6 +231,15 @@ class Exchange:
     @property
     def _config(self) -> Config:
         return self._services.config
+
+    def _warn_if_virtual(self) -> None:
+        loop = self._services.loop
+        if loop.clock is not None and asyncio._get_running_loop() is not loop:
+            warnings.warn(
+                "in virtual time the exchange runs only during its own calls, so an outside client "
+                "gets no answer: use Exchange(start=..., real_pace=True)",
+                stacklevel=3,
+            )
 
     def _web_urls(self) -> list[str]:
         scheme = "https" if self._config.web.tls_certificate else "http"
@@ -363,20 +389,22 @@ class Exchange:
         self, *, days: float = 0, hours: float = 0, minutes: float = 0, seconds: float = 0
     ) -> None:
         """Let virtual time pass, with every timer, heartbeat and simulated trader. Without
-        simulated traders, a time above ten minutes is a `jump_to`."""
+        simulated traders, a time above ten minutes is a `jump_to`. At the real pace, any is."""
         span = timedelta(days=days, hours=hours, minutes=minutes, seconds=seconds)
-        self._check_virtual("advance")
+        self._check_own_clock("advance")
         if span < timedelta():
             raise ValueError(f"time cannot go back by {-span}: give a positive duration")
         end_ns = _ns_of(self.now.astimezone(UTC) + span, self._zone)
-        if span > LONGEST_EXACT and (self._market is None or self._market.has_ended):
+        if self._services.loop.paced:
+            self._jump(end_ns)
+        elif span > LONGEST_EXACT and (self._market is None or self._market.has_ended):
             self.jump_to(self.now.astimezone(UTC) + span - _EXACT_END)
         self._driver.run(self._sleep_until(end_ns))
 
     def jump_to(self, moment: str | datetime) -> None:
         """Skip to a time, such as "2027-03-02T09:30", or "15:55" for the next such time of day.
         Each phase of the schedule, pause, expiry and settlement on the way happens on time."""
-        self._check_virtual("jump_to")
+        self._check_own_clock("jump_to")
         now = self.now
         if isinstance(moment, str) and moment[2:3] == ":":
             with contextlib.suppress(ValueError):
@@ -386,6 +414,9 @@ class Exchange:
         time_ns = _ns_of(moment, self._zone)
         if time_ns < _ns_of(now, self._zone):
             raise ValueError(f"{moment} has passed: it is {now.isoformat(timespec='seconds')}")
+        self._jump(time_ns)
+
+    def _jump(self, time_ns: int) -> None:
         is_quiet = self._market is None or self._market.has_ended
         self._driver.run(self._services.jump_to(time_ns, is_quiet=is_quiet))
 
@@ -397,10 +428,11 @@ class Exchange:
         await asyncio.tasks.sleep((time_ns - system.time_ns()) / 1e9)
         self._services.check()
 
-    def _check_virtual(self, method: str) -> None:
-        if self._services.loop.clock is None:
+    def _check_own_clock(self, method: str) -> None:
+        if self._services.loop.own_clock is None:
             raise ValueError(
-                f'{method} needs virtual time: use Exchange(start="2027-03-01T09:00"), or sleep'
+                f'{method} needs virtual time: use Exchange(start="2027-03-01T09:00"), '
+                "with real_pace=True for outside clients"
             )
 
     async def _start_traders(self, options: str) -> None:
@@ -448,10 +480,11 @@ class Exchange:
     def __repr__(self) -> str:
         if self._is_closed:
             return "<Exchange, closed>"
-        clock = "virtual" if self._services.loop.clock else "real"
+        loop = self._services.loop
+        clock = "virtual time" if loop.clock else "real pace" if loop.paced else "real time"
         return (
-            f"<Exchange at {self.now:%Y-%m-%d %H:%M:%S} ({clock} time), FIX {self.fix_address}, "
-            f"OUCH {self.ouch_address}, {self.web_url}>"
+            f"<Exchange at {self.now:%Y-%m-%d %H:%M:%S} ({clock}), FIX {self._serving_fix()}, "
+            f"OUCH {self._config.addresses.ouch[0]}, {self._web_urls()[0]}>"
         )
 
 
@@ -480,6 +513,8 @@ async def _prepare(
         services.loop.sync_files()
     if start is not None and (clock := services.loop.clock) is not None:
         clock.suspend(_ns_of(start, services.config.trading_day.time_zone) - clock.time_ns())
+    elif start is not None and (paced := services.loop.paced) is not None:
+        paced.start_at(_ns_of(start, services.config.trading_day.time_zone))
     return services
 
 

@@ -18,7 +18,7 @@ from typing import Any, Final, TypeVar
 from replicated_exchange.arguments import DECIMALS
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.server.failures import report_failure
-from replicated_exchange.embedded.clock import VirtualClock
+from replicated_exchange.embedded.clock import PacedClock, VirtualClock
 from replicated_exchange.embedded.fibers import FiberPool, block, in_fiber
 
 _THREADS: Final = 32
@@ -36,7 +36,7 @@ class Host(system.System):
         self,
         name: str,
         loop: asyncio.AbstractEventLoop,
-        clock: VirtualClock | None,
+        clock: VirtualClock | PacedClock | None,
         chance: Random | None,
     ) -> None:
         super().__init__()
@@ -46,6 +46,8 @@ class Host(system.System):
             self.time_ns, self.steady_ns = clock.time_ns, clock.steady_ns
             self.monotonic, self.monotonic_ns = clock.monotonic, clock.monotonic_ns
             self.thread_time_ns = clock.thread_time_ns
+        if isinstance(clock, PacedClock):
+            self.client_time_ns = system.real_time_ns
         self.machine_time_ns, self._clock = self.time_ns, clock
         self.chance = chance or self.chance
         self.is_killed = False

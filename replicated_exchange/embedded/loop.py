@@ -24,10 +24,10 @@ from typing import Any, Final, TypeVar, cast
 from weakref import WeakKeyDictionary, WeakValueDictionary
 
 from replicated_exchange.cluster.machine import system
-from replicated_exchange.embedded.clock import VirtualClock
+from replicated_exchange.embedded.clock import HURRY, PacedClock, VirtualClock
 from replicated_exchange.embedded.fibers import FiberPool, block, in_fiber
 from replicated_exchange.embedded.host import Host, host_of
-from replicated_exchange.embedded.poller import Poller
+from replicated_exchange.embedded.poller import Poller, Ready
 from replicated_exchange.embedded.sockets import WholeReads, finish_connecting, without_pacing
 
 _LOOPBACK: Final = "127.0.0.1"
@@ -60,13 +60,18 @@ class _Task(_asyncio.Task[T]):  # nest_asyncio replaces asyncio.Task
 
 class EmbeddedLoop(asyncio.SelectorEventLoop):
     """`start_ns` is the start of virtual time; None selects the real clock. With a `seed`, all
-    random values of its hosts repeat."""
+    random values of its hosts repeat. A `paced` clock takes the place of the real one."""
 
-    def __init__(self, start_ns: int | None = None, seed: int | None = None) -> None:
+    def __init__(
+        self, start_ns: int | None = None, seed: int | None = None, paced: PacedClock | None = None
+    ) -> None:
         self.clock = None if start_ns is None else VirtualClock(start_ns)
+        self.paced = paced
+        self.own_clock = self.clock or paced
+        """None if the loop has the machine's time, which cannot jump."""
         self.poller = Poller(self.clock)
         self.poller.awaits_outside = self._awaits_outside
-        self.time = system.real.monotonic if self.clock is None else self.clock.monotonic  # type: ignore[method-assign]
+        self.time = self.own_clock.monotonic if self.own_clock else system.real.monotonic  # type: ignore[method-assign]
         super().__init__(self.poller)
         self._base: Any = super()
         self._inner: Any = self
@@ -93,7 +98,7 @@ class EmbeddedLoop(asyncio.SelectorEventLoop):
         self._host_names[name] += 1
         seed = f"{self._seed}/{name}/{self._host_names[name]}"
         chance = Random(seed) if repeats and self._seed is not None else None
-        host = Host(name, self, self.clock, chance)
+        host = Host(name, self, self.own_clock, chance)
         if self._syncs:
             host.sync_files()
         return host
@@ -267,7 +272,11 @@ class EmbeddedLoop(asyncio.SelectorEventLoop):
             wait_s = 0.0
         elif timers:
             wait_s = min(max(0.0, timers[0][0] - self.time()), _LONGEST_WAIT_S)
-        if sockets := self.poller.select(wait_s):
+        if self.paced and self.paced.jumps and wait_s and not self._awaits_outside():
+            sockets = self._hurry(self.paced, wait_s)
+        else:
+            sockets = self.poller.select(wait_s)
+        if sockets:
             inner._process_events(sockets)
         end_s = self.time() + _RESOLUTION_S
         while timers and timers[0][0] < end_s:
@@ -279,6 +288,13 @@ class EmbeddedLoop(asyncio.SelectorEventLoop):
             handle = inner._ready.popleft()  # a callback may replace the queue
             if not handle._cancelled:
                 handle._run()
+
+    def _hurry(self, clock: PacedClock, wait_s: float) -> Ready:
+        """Wait for a part of the time until the next timer, and skip the rest."""
+        end_s = clock.monotonic() + wait_s
+        if not (sockets := self.poller.select(wait_s / HURRY)):
+            clock.wait(max(0.0, end_s - clock.monotonic()))
+        return sockets
 
     def close(self) -> None:
         super().close()

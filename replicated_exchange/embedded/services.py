@@ -426,14 +426,18 @@ class Services:
             await asyncio.tasks.sleep(pause_s)
             pause_s = min(2 * pause_s, _POLL_S)
 
-    # --- virtual time ---
+    # --- jumps ---
 
     async def jump_to(self, time_ns: int, *, is_quiet: bool = False) -> None:
         """Skip time as if all machines slept, and wake them for each phase of the schedule, each
         expiry of an order, each step of a pause and each midnight on the way. If the market
         `is_quiet`, they also wake for marks, calls and liquidations."""
-        clock = self.loop.clock
-        assert clock is not None, "only virtual time can jump"
+        with self.loop.paced.jumping() if self.loop.paced else contextlib.nullcontext():
+            await self._jump_to(time_ns, is_quiet)
+
+    async def _jump_to(self, time_ns: int, is_quiet: bool) -> None:
+        clock = self.loop.own_clock
+        assert clock is not None, "the machine's clock cannot jump"
         tick_s = self.config.cluster.clock_tick_ms / 1_000
         await self.catch_up()
         stops_left = _STOPS_FOR_ACCOUNTS_MAX if is_quiet else 0

@@ -141,7 +141,7 @@ class FixEntry(Entry):
         return self._client.last_logout_text
 
     def send(self, messages: Sequence[Message]) -> None:
-        now = format_utc_timestamp(system.time_ns())
+        now = format_utc_timestamp(system.client_time_ns())
         self._client.send_all([self._encode(message, now) for message in messages], now)
 
     def _encode(self, message: Message, now: str) -> tuple[str, str]:

@@ -38,7 +38,7 @@ class MarketDataGateway(SessionGateway[FixGatewaySettings]):
     def open(self, loop: asyncio.AbstractEventLoop) -> tuple[Acceptor, ClusterClient]:
         self._acceptor = acceptor = Acceptor(
             self.settings,
-            clock_ns=system.time_ns,
+            clock_ns=system.client_time_ns,
             call_soon=loop.call_soon,
             run_aside=self._threads.run_aside,
         )

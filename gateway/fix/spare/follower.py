@@ -76,7 +76,7 @@ class Follower:
         make_folder(self._folder)
         self._receipts = ReceiptFile(self._folder, sync=settings.store_sync)
         try:
-            self._open(checkpoint.cut_back(self._folder, system.time_ns))
+            self._open(checkpoint.cut_back(self._folder, system.client_time_ns))
         except StoreError as error:
             if not (self._folder / checkpoint.FILE_NAME).exists():
                 raise
@@ -117,7 +117,7 @@ class Follower:
         for name, client in clients.items():
             if name not in self.copies:
                 path, sync = store_path(self._folder, name), self._settings.store_sync
-                store = RecordedStore(path, sync=sync, clock_ns=system.time_ns)
+                store = RecordedStore(path, sync=sync, clock_ns=system.client_time_ns)
                 receipt = self._receipts.of(name)
                 self.copies[name] = SessionCopy(name, client, store, receipt, self._how)
             self.copies[name].client = client
@@ -215,7 +215,7 @@ class Follower:
         checkpoint.write(self._folder, reached, stores, self._settings.store_sync)
         self._progress.write(record.through)
         self._receipts.write()
-        self._retention.tick(self.copies.values(), self._settings, system.time_ns())
+        self._retention.tick(self.copies.values(), self._settings, system.client_time_ns())
         self._checkpoint_s = system.monotonic()
 
     async def _report_through(self, last: int) -> None:

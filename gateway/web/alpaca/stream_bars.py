@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+from collections import deque
 from collections.abc import Callable, Iterable
 from typing import Final
 
@@ -20,8 +21,10 @@ from replicated_exchange.oms.local_time import time_text
 BAR_KINDS: Final = {"bars": "b", "updatedBars": "u", "dailyBars": "d"}
 """The type of message, by channel."""
 _MINUTE_NS: Final = 60 * NS_PER_S
-_HALF_MINUTE_S: Final = 30
-_LATE_S: Final = 1.5
+_LOOK_S: Final = 0.5
+_AFTER_S: Final = 0.002
+"""A timer may end a little early."""
+_LATE_NS: Final = 3 * NS_PER_S // 2
 """A minute is complete so long after its end: its last trades are on their way until then."""
 
 
@@ -51,14 +54,22 @@ class StreamBars:
         """The bars that the symbols `_read_for` had right after the minute `_minute_ns`."""
 
     async def run(self) -> None:
-        """Send bars until the task is canceled."""
+        """Send bars until the task is canceled. The clock may jump, so the task notes the minutes
+        that it has seen."""
+        seen = deque([system.time_ns() // _MINUTE_NS * _MINUTE_NS])
+        updated_ns = 0
         while True:
-            await asyncio.tasks.sleep(_HALF_MINUTE_S - system.time() % _HALF_MINUTE_S + _LATE_S)
-            minute, rest_ns = divmod(system.time_ns(), _MINUTE_NS)
-            send = self.send_minute if rest_ns < _MINUTE_NS // 2 else self.send_updates
+            await asyncio.tasks.sleep(_LOOK_S - system.time() % _LOOK_S + _AFTER_S)
+            now_ns = system.time_ns()
+            if now_ns >= seen[-1] + _MINUTE_NS:
+                seen.append(now_ns // _MINUTE_NS * _MINUTE_NS)
+            complete_ns = now_ns - _MINUTE_NS - _LATE_NS
             try:
                 with contextlib.suppress(ApiError):  # a client can request a missed bar over HTTP
-                    await send((minute - 1) * _MINUTE_NS)
+                    if updated_ns < self._minute_ns <= complete_ns - _MINUTE_NS // 2:
+                        await self.send_updates(updated_ns := self._minute_ns)
+                    while seen[0] <= complete_ns:
+                        await self.send_minute(seen.popleft())
             except Exception as error:
                 bugs.report(error, "the streams lack the bars of one minute")
 

@@ -159,7 +159,7 @@ class KycWebhook:
     async def deliver(self, call: Call) -> None:
         """POST /v1/kyc/webhook."""
         headers = call.request.headers
-        if not is_signed(self._keys(), headers, call.body, system.time()):
+        if not is_signed(self._keys(), headers, call.body, system.client_time()):
             raise ApiError(Code.WRONG_SIGNATURE)
         delivery_id = _short_id(headers["webhook-id"])
         try:
