@@ -15,6 +15,7 @@ from dataclasses import dataclass, field
 from itertools import chain, count
 from typing import Final
 
+from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.server import bugs
 from replicated_exchange.marketdata.fix import requests, securities
 from replicated_exchange.marketdata.fix.market import Instrument, Market, Print
@@ -126,6 +127,8 @@ class Subscriptions:
         self.now_ns = 0
         self.now = ""
         """The time of the current turn."""
+        self.sending_time = ""
+        """The same on the clock of the clients."""
         self.response_ids = count(1)
         self._clock_ns = clock_ns
         self._call_soon = call_soon
@@ -184,7 +187,9 @@ class Subscriptions:
     def _serve(self) -> None:
         self._take_changes()
         self.now_ns = self._clock_ns()
-        self.now = format_utc_timestamp(self.now_ns)
+        self.now = self.sending_time = format_utc_timestamp(self.now_ns)
+        if ahead_ns := system.ahead_of_clients_ns():
+            self.sending_time = format_utc_timestamp(self.now_ns - ahead_ns)
         in_turn, work = self._in_turn, 0
         while in_turn and work < _TURN:
             subscriber, _ = in_turn.popitem(last=False)
@@ -402,10 +407,10 @@ class Subscriber:
         self._send("B", f"148={_DELAYED if delay else _CURRENT}\x0133=1\x0158={text}\x01")
 
     def _send(self, msg_type: str, body: str) -> None:
-        self.peer.send(msg_type, body, self._hub.now)
+        self.peer.send(msg_type, body, self._hub.sending_time)
 
     def _send_refresh(self, request: _Request, msg_type: str, body: str) -> None:
-        peer, now = self.peer, self._hub.now
+        peer, now = self.peer, self._hub.sending_time
         if msg_type == FULL and peer.has_extension_packs and peer.dictionary is FIX50SP2:
             body = body.replace("\x01268=", f"\x01779={now}\x01268=", 1)
         peer.send(msg_type, request.head + body, now)

@@ -43,7 +43,7 @@ def test_clients_stay_logged_on_through_the_close_and_a_weekend(year):
         fill = await report("2")
         assert fill.get(60).startswith(f"{year}0304")
         assert before_ns <= parse_utc_timestamp(fill.get(52)) <= time.time_ns()
-        client.next_out += 1  # the gateway asks for the next order again, and checks its age
+        exchange.provoke("resend-request", "CLIENT2")  # the gateway checks the age of a copy
         client.send("D", new_order_single("B", "AAPL", "2", 1, "101.00"))
         await report("0")
         assert client.disconnects == 0

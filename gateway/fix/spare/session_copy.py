@@ -100,12 +100,12 @@ class SessionCopy:
             self._flushed_size = self.store.place.size
 
     def _report(self, time_ns: int, events: Numbered) -> None:
-        store, place = self.store, 0
+        store, place, sent_ns = self.store, 0, time_ns - system.ahead_of_clients_ns()
         while place < len(events):
             version = store.numbering.version
             if type(events) is NumberedEvents and version and not store.numbering.is_version_open:
                 place, last_event_seq, records, offsets, _ = native.core.fix_reports(
-                    self._how.templates(version), events, place, time_ns, time_ns,
+                    self._how.templates(version), events, place, time_ns, sent_ns,
                     self._encoders[version].header, store.last_event_seq, store.next_out,
                     store.size, 0,
                 )  # fmt: skip
@@ -126,7 +126,8 @@ class SessionCopy:
                 message = report_or_news(
                     self._how.reporter, event, event_seq, at, DIALECTS[version], notes
                 )
-                frame = self._encoders[version].encode(*message, store.next_out, at)
+                sent = at if sent_ns == time_ns else format_utc_timestamp(sent_ns)
+                frame = self._encoders[version].encode(*message, store.next_out, sent)
                 self._append(frame, event_seq, is_admin=False)
 
     def _append(self, frame: bytes, event_seq: int, *, is_admin: bool) -> None:
@@ -140,7 +141,7 @@ class SessionCopy:
     def apply(self, change: Sent | Marked | Restarted, time_ns: int) -> None:
         """Apply a record of this time, after the reports that precede it."""
         if isinstance(change, Restarted):
-            self._restart(change, format_utc_timestamp(time_ns))
+            self._restart(change, format_utc_timestamp(time_ns - system.ahead_of_clients_ns()))
         elif self._has_counted(change.counts):
             if isinstance(change, Sent):
                 self._append(change.frame, change.event_seq, is_admin=change.is_admin)
