@@ -2,26 +2,39 @@
 
 from __future__ import annotations
 
-import csv
-from collections.abc import Mapping, Sequence
-from datetime import datetime, timedelta, tzinfo
-from itertools import pairwise
-from os import PathLike
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from datetime import tzinfo
+from os import PathLike, fsdecode
 from pathlib import Path
-from typing import Any, Protocol, TypeAlias
+from typing import Any, Final, Protocol, TypeAlias
 from zoneinfo import ZoneInfo
 
-from replicated_exchange.arguments import price_units
+from replicated_exchange.bars import prices
+from replicated_exchange.bars.cells import DAY_FIRST, MONTH_FIRST
+from replicated_exchange.bars.records import MOST_BARS, Records, records_of
 from replicated_exchange.bars.series import DAY_S, Bar, BarsError, Series
+from replicated_exchange.bars.splits import Split, adjust, parse_split
+from replicated_exchange.bars.symbols import (
+    DEFAULT_SYMBOL,
+    checked_symbol,
+    symbol_of_file,
+    symbol_of_ticker,
+)
+from replicated_exchange.bars.tables import FileTable, FrameTable, Table
+from replicated_exchange.bars.times import times_of
 
 
 class Frame(Protocol):
+    """A DataFrame of pandas or polars."""
+
     @property
     def columns(self) -> Any: ...
 
 
 _One: TypeAlias = str | PathLike[str] | Frame | Series
 BarsSource: TypeAlias = _One | Sequence["BarsSource"] | Mapping[str, "BarsSource"]
+
+_SYMBOLS_SHOWN: Final = 10
 
 
 def read_bars(
@@ -32,36 +45,157 @@ def read_bars(
     dates: str | None = None,
     splits: str | Sequence[str] | None = None,
 ) -> dict[str, Series]:
-    """The bars of each instrument. Raises BarsError."""
-    zone = time_zone if isinstance(time_zone, tzinfo) else ZoneInfo(time_zone or "America/New_York")
-    found = _all(source, symbols[0] if len(symbols) == 1 else "", zone)
-    return {each.symbol: each for each in found if not symbols or each.symbol in symbols}
+    """Return the bars of each instrument, adjusted for splits. Raises BarsError.
+
+    `source` is a path, a DataFrame, a list of them, or a dict of them by symbol. The result is a
+    source, too. `symbols` selects instruments, or names the only one if its data has no symbol.
+    `time_zone` is that of the market, and of times without an offset. `dates` is "day-first" or
+    "month-first". Each of `splits` is like "AAPL:2020-08-31=4:1", or "2000-09-29=none" for a real
+    move.
+    """
+    if dates not in (None, DAY_FIRST, MONTH_FIRST):
+        raise BarsError(f"dates is {dates!r}: give {DAY_FIRST!r} or {MONTH_FIRST!r}")
+    zone, given = _zone(time_zone), [*map(parse_split, _listed(splits))]
+    found = _instruments(list(_parts(source, "")), [*map(checked_symbol, _listed(symbols))], dates)
+    for split in given:
+        if split.ratio != 1 and not split.symbol and len(found) > 1:
+            raise BarsError(f"name the instrument of the split, as in {min(found)}:{split.text}")
+    result, used = {}, set[Split]()
+    for symbol in list(found):
+        bars = found.pop(symbol)
+        if isinstance(bars, Records):
+            bars = _series(symbol, bars, zone, given, used)
+        elif bars.symbol != symbol:
+            bars = Series(symbol, bars.zone, bars.length_s, bars, bars.notes)
+        result[symbol] = bars
+    for split in given:
+        if split not in used:
+            raise BarsError(
+                f"the split {split.text} is not within the bars of {_shown(result)}: correct its "
+                "symbol or date, or leave it out"
+            )
+    by_length = {each.length_s: symbol for symbol, each in result.items()}
+    if len(by_length) > 1 and max(by_length) > DAY_S:
+        raise BarsError(
+            f"a bar of {by_length[max(by_length)]} covers several days, so it would reveal prices "
+            f"at other times than those of {by_length[min(by_length)]}: use bars of one length"
+        )
+    return result
 
 
-def _all(source: Any, symbol: str, zone: tzinfo) -> list[Series]:
-    if isinstance(source, Series):
-        return [source]
-    if isinstance(source, Mapping):
-        return [each for name, part in source.items() for each in _all(part, name, zone)]
-    if isinstance(source, list | tuple):
-        return [each for part in source for each in _all(part, symbol * (len(source) == 1), zone)]
-    is_frame = hasattr(source, "columns")
-    symbol = symbol or ("STOCK" if is_frame else Path(source).stem.upper()[:8])
+def _listed(values: object) -> list[object]:
+    if isinstance(values, Iterable) and not isinstance(values, str):
+        return list(values)
+    return [values] if values else []
+
+
+def _shown(symbols: Iterable[str]) -> str:
+    names = list(symbols)
+    return ", ".join(names[:_SYMBOLS_SHOWN]) + " and others" * (len(names) > _SYMBOLS_SHOWN)
+
+
+def _zone(zone: str | tzinfo | None) -> tzinfo | None:
+    if zone is None or isinstance(zone, tzinfo):
+        return zone
     try:
-        text = source.to_csv() if is_frame else Path(source).read_text()
-        header, *rows = csv.reader(text.splitlines())
-        *places, volume = map([each.lower() for each in header].index, Bar._fields[2:])
-        times = [datetime.fromisoformat(row[0]) for row in rows]
-        length_s = int(min([DAY_S, *((b - a).total_seconds() for a, b in pairwise(times))]))
-        bars = []
-        for row, time in zip(rows, times, strict=True):
-            start = time if time.tzinfo else time.replace(tzinfo=zone)
-            end = start + timedelta(seconds=length_s)
-            if length_s == DAY_S:
-                start, end = start.replace(hour=9, minute=30), start.replace(hour=16)
-            span = [int(each.timestamp()) * 10**9 for each in (start, end)]
-            prices = [price_units("a price", row[place]) for place in places]
-            bars.append(Bar._make([*span, *prices, int(float(row[volume]))]))
-    except (OSError, ValueError) as error:
-        raise BarsError(f"{symbol}: {error}") from error
-    return [Series(symbol, zone, length_s, bars)]
+        return ZoneInfo(zone)
+    except (KeyError, ValueError, TypeError, OSError) as error:
+        raise BarsError(
+            f"the time zone {zone!r} is unknown: give a name such as America/New_York or UTC"
+        ) from error
+
+
+def _parts(source: object, symbol: str) -> Iterator[tuple[str, Table | Series]]:
+    """Each table or series, with the symbol that the user has given to it, or ""."""
+    if isinstance(source, Series):
+        yield symbol, source
+    elif isinstance(source, str | PathLike):
+        yield symbol, FileTable(fsdecode(source))
+    elif hasattr(source, "itertuples") or hasattr(source, "iter_rows"):
+        yield symbol, FrameTable(f"the DataFrame{f' of {symbol}' if symbol else ''}", source)
+    elif isinstance(source, Mapping):
+        for name, part in source.items():
+            yield from _parts(part, checked_symbol(name))
+    elif isinstance(source, list | tuple):
+        for part in source:
+            yield from _parts(part, symbol)
+    else:
+        raise BarsError(
+            f"bars cannot be read from a value of type {type(source).__name__}: give a path, a "
+            "DataFrame with Open, High, Low and Close, a list of them, or a dict of them by symbol"
+        )
+
+
+def _instruments(
+    parts: list[tuple[str, Table | Series]], symbols: list[str], dates: str | None
+) -> dict[str, Records | Series]:
+    """The selected instruments under their final symbols."""
+    found: dict[str, Records | Series] = {}
+    origins: dict[str, str] = {}
+    only = symbols[0] if len(symbols) == len(parts) == 1 else ""
+    for name, part in parts:
+        if isinstance(part, Series):
+            named: list[_Named] = [(name or part.symbol, f"the series {part.symbol}", part)]
+        else:
+            room = MOST_BARS - sum(map(len, found.values()))
+            named = _of_table(part, name, only, symbols, dates, room)
+        for symbol, origin, bars in named:
+            if symbol in found:
+                raise BarsError(
+                    f"{origins[symbol]} and {origin} both give the symbol {symbol}: join their "
+                    "rows, or name each with --bars SYMBOL=FILE (in Python: a dict by symbol)"
+                )
+            origins[symbol] = origin
+            if bars and (not symbols or symbol in symbols):
+                found[symbol] = bars
+    if origins and (missing := [symbol for symbol in symbols if symbol not in found]):
+        raise BarsError(
+            f"there are no bars of {_shown(missing)}, only of {_shown(origins)}: select among "
+            "these, or name a file with --bars SYMBOL=FILE (in Python: a dict by symbol)"
+        )
+    if not found:
+        raise BarsError("there are no bars: give a file or a DataFrame with at least one")
+    return {symbol: found[symbol] for symbol in symbols or found}
+
+
+_Named: TypeAlias = tuple[str, str, Records | Series | None]
+"""A symbol, its origin for messages, and its bars if they were read."""
+
+
+def _of_table(
+    table: Table, name: str, only: str, symbols: list[str], dates: str | None, room: int
+) -> list[_Named]:
+    def symbol_of(ticker: str) -> str:
+        if ticker:
+            return ticker if ticker in (name, *symbols) else symbol_of_ticker(ticker)
+        is_file = isinstance(table, FileTable)
+        return only or (symbol_of_file(Path(table.name).name) if is_file else DEFAULT_SYMBOL)
+
+    def is_wanted(ticker: str) -> bool:
+        return not symbols or (name or symbol_of(ticker)) in symbols
+
+    found = records_of(table, dates, is_wanted, room)
+    if name and len(found) > 1:
+        if name not in map(symbol_of, found):
+            raise table.error(f"it has {_shown(found)}, but not {name}: name one of them, or none")
+        found = {ticker: each for ticker, each in found.items() if symbol_of(ticker) == name}
+    named: list[_Named] = []
+    for ticker, each in found.items():
+        if each and len(found) > 1 and not any(close > 0 for close in each["close"]):
+            raise table.error(f"{ticker} has no prices: download it again, or select other symbols")
+        origin = f"{ticker} in {table.name}" if ticker else table.name
+        named.append((name or symbol_of(ticker), origin, each))
+    return named
+
+
+def _series(
+    symbol: str, records: Records, zone: tzinfo | None, splits: list[Split], used: set[Split]
+) -> Series:
+    """Adds the splits that concern the series to `used`."""
+    prices.check_numbers(records)
+    times = times_of(records, zone)
+    prices.repair_ranges(records)
+    used |= adjust(records, symbol, times.days, splits)
+    spans = ((each * 10**9 for each in column) for column in (times.starts_s, times.ends_s))
+    bars = map(Bar._make, zip(*spans, *prices.in_units(records), strict=True))
+    return Series(symbol, times.zone, times.length_s, bars, records.notes)

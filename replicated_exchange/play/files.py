@@ -31,6 +31,11 @@ _FOREIGN: Final = (
     (rb"DBN[\x01-\x09]", f"in Databento's binary encoding: {_AS_CSV}"),
     (rb'\{ ?"(ts_recv|hd)"', f"in Databento's JSON encoding: {_AS_CSV}"),
 )
+_BARS: Final = re.compile(
+    r"(?im)^(?=.*open)(?=.*high)(?=.*low)(?=.*(close|last|price))|^\d{4}\.\d\d\.\d\d[ ,;\t]"
+    r'|^\W*"bars"'
+)
+"""A header of bars, a row of MetaTrader, which writes none, or an answer of Alpaca."""
 
 
 class FlowFile:
@@ -146,7 +151,13 @@ class FlowFile:
                 f"row 1: the bytes {head[:8].hex(' ')} start neither an ITCH 5.0 file nor a CSV "
                 "file of LOBSTER or Databento"
             )
-        if databento.is_databento(head.decode(encoding, "replace")):
+        text = head.decode(encoding, "replace")
+        if _BARS.search(text):
+            raise FlowError(
+                "it has bars (candles), not single orders: give it as --bars to `exchange backtest`"
+                " or `exchange sim traders`, or as bars= in Python"
+            )
+        if databento.is_databento(text):
             return databento.DatabentoReader(self.symbols, encoding)
         return lobster.LobsterReader(self._lobster_symbol(), encoding)
 

@@ -1,0 +1,181 @@
+"""Finds the header of a table of bars, and the meaning of its columns. Pure."""
+
+from __future__ import annotations
+
+import re
+from dataclasses import dataclass, field
+from typing import Final
+
+from replicated_exchange.bars.cells import is_time
+from replicated_exchange.bars.tables import Row, Table
+
+PRICES: Final = ("open", "high", "low", "close")
+_VALUES: Final = {
+    "open": "open openprice o otwarcie adjopen",
+    "high": "high highprice h najwyzszy adjhigh",
+    "low": "low lowprice l najnizszy adjlow",
+    "close": "close closelast closeprice c zamkniecie last price adjclose",
+    "volume": "volume vol realvolume v wolumen totalvolume sharestraded",
+    "adjusted": "adjclose adjustedclose adjusted closeadj adjcloseprice adjustedcloseprice",
+    "split": "stocksplits splitratio splitfactor splitcoefficient splits split",
+}
+"""The headings of each value, the best first. Stooq also has Polish ones."""
+_STARTS: Final = ["start", "starttime", "opentime"]
+_ENDS: Final = ["end", "endtime", "closetime"]
+_UTC_TIMES: Final = ["gmttime", "timeutc", "dateutc", "datetimeutc", "timestamputc"]
+_TIMES: Final = [
+    *("datetime", "timestamp", "date", "data", "datum", "time", "t", "tsevent"),
+    *(*_UTC_TIMES, *_STARTS, *_ENDS),
+]
+_FIELD: Final = r"(?P<field>(?:adj[ ._]*)?close|open|high|low|volume|adjusted)"
+_WITH_SYMBOL: Final = (
+    re.compile(rf"(?i)[(']*{_FIELD}[ ._,']+(?P<symbol>[^ ']+?)[')]*"),
+    re.compile(rf"(?i)[(']*(?P<symbol>[^ ']+?)[ ._,']+{_FIELD}[')]*"),
+)
+"""Two levels of a header in one: Close_AAPL, AAPL.Close, ('Close', 'AAPL')."""
+_LONGEST_HEADING: Final = 60
+_TICKS: Final = "MetaTrader's tick volume counts quotes, not shares, and is not used."
+
+
+@dataclass
+class Layout:
+    """Numbers are places in a row. `values` has the columns of each symbol in the header, or of
+    "". `first_row` is the place of the first bar among the rows."""
+
+    first_row: int
+    headings: list[str]
+    values: dict[str, dict[str, int]]
+    time: int
+    clock: int | None
+    symbol: int | None
+    notes: list[str] = field(default_factory=list)
+
+    @property
+    def is_utc(self) -> bool:
+        return any(self.headings[at] in _UTC_TIMES for at in (self.time, self.clock or self.time))
+
+    @property
+    def has_end_times(self) -> bool | None:
+        """None if the header does not state it."""
+        heading = self.headings[self.clock or self.time]
+        return heading in _ENDS if heading in _STARTS + _ENDS else None
+
+
+def layout_of(table: Table, head: list[Row]) -> Layout:
+    """The layout that the first rows show. Raises BarsError."""
+    rows = [[cell.strip()[:_LONGEST_HEADING] for cell in cells] for _, cells in head]
+    if not rows:
+        raise table.error("it is empty: download it again")
+    for at, row in enumerate(rows):
+        if _has_prices(row):
+            symbols, first_row = _symbols_beside(rows, at)
+            return _layout(table, head[at][0], row, symbols, rows, first_row)
+        fields, symbols = map(list, zip(*map(_field_and_symbol, row), strict=True))
+        if _has_prices(fields):
+            return _layout(table, head[at][0], fields, symbols, rows, at + 1)
+    if len(rows[0]) > len(PRICES) and is_time(rows[0][0]):
+        return _without_header(table, rows)
+    best = max(range(len(rows)), key=lambda at: len(_values(rows[at])))
+    missing = [name.title() for name in PRICES if name not in _values(rows[best])]
+    raise table.error(
+        f"the header {','.join(rows[best])[:100]!r} has no column {', '.join(missing)}: bars need "
+        "a header such as Date,Open,High,Low,Close,Volume",
+        head[best][0],
+    )
+
+
+def _spelled(heading: str) -> str:
+    """`<OPEN>`, `1. open` and `Open (USD)` are `open`."""
+    return re.sub(r"\((usd|eur|gbp|chf|inr)\)|^\d\. |[\W_]", "", heading.lower())
+
+
+def _find(headings: list[str], names: list[str]) -> int | None:
+    return next((headings.index(name) for name in names if name in headings), None)
+
+
+def _values(row: list[str]) -> dict[str, int]:
+    headings = [*map(_spelled, row)]
+    if headings[0] == "price":  # yfinance's name of the header row
+        headings[0] = ""
+    found = {key: _find(headings, names.split()) for key, names in _VALUES.items()}
+    return {key: at for key, at in found.items() if at is not None}
+
+
+def _has_prices(row: list[str]) -> bool:
+    return _values(row).keys() >= {*PRICES}
+
+
+def _field_and_symbol(heading: str) -> tuple[str, str]:
+    found = _WITH_SYMBOL[0].fullmatch(heading) or _WITH_SYMBOL[1].fullmatch(heading)
+    return (found["field"], found["symbol"]) if found else (heading, "")
+
+
+def _symbols_beside(rows: list[list[str]], at: int) -> tuple[list[str], int]:
+    """The row of tickers that yfinance writes below or above the header, and the first bar."""
+    places = [_values(rows[at])[name] for name in PRICES]
+    for other in (at + 1, at - 1):
+        row = rows[other] if 0 <= other < len(rows) else []
+        if len(row) == len(rows[at]) and not any(map(is_time, row)):
+            first, *others = {row[place] for place in places}
+            if not others and re.search("[A-Za-z]", first):
+                return row, max(at, other) + 1
+    return [""] * len(rows[at]), at + 1
+
+
+def _layout(
+    table: Table,
+    line: int,
+    header: list[str],
+    symbols: list[str],
+    rows: list[list[str]],
+    first_row: int,
+) -> Layout:
+    below = rows[first_row] if first_row < len(rows) else []
+    if below and not any(below[1:]) and not is_time(below[0]):  # pandas' name of the index
+        header, first_row = [below[0], *header[1:]], first_row + 1
+    if first_row >= len(rows):
+        raise table.error(
+            "it has a header, but no bars: check the symbol and dates of the download"
+        )
+    sample = rows[first_row]
+    if len(sample) == len(header) + 1 and _is_clock(sample[1]) and _spelled(header[1]) == "open":
+        header, symbols = [header[0], "time", *header[1:]], ["", *symbols]  # backtrader omits it
+    values = {}
+    for symbol in dict.fromkeys(symbols):
+        own = [cell if of == symbol else "" for cell, of in zip(header, symbols, strict=True)]
+        if _has_prices(own):
+            values[symbol] = _values(own)
+            for heading in (own[values[symbol][name]] for name in PRICES):
+                if own.count(heading) > 1:
+                    raise table.error(f"the column {heading!r} appears twice: remove one", line)
+    if not values:
+        raise table.error("no symbol has all of Open, High, Low and Close: add the columns", line)
+    headings = [*map(_spelled, header)]
+    first_value = min(min(each.values()) for each in values.values())
+    cells = dict(enumerate(sample))
+    named = [headings.index(name) for name in _TIMES if name in headings]
+    times = [at for at in (*named, *range(first_value)) if is_time(cells.get(at, ""))] or named
+    if not times:
+        raise table.error("no column has the dates: name it Date, or make it the index", line)
+    time = next((at for at in times if ":" in cells.get(at, "")), times[0])
+    clocks = [at for at in named if at != time and _is_clock(cells.get(at, ""))]
+    clock = clocks[0] if clocks and ":" not in cells.get(time, "") else None
+    of_symbol = _find(headings, ["symbol", "ticker", "tic"]) if "" in values else None
+    notes = [_TICKS] if {"tickvol", "tickvolume"} & {*headings} else []
+    return Layout(first_row, headings, values, time, clock, of_symbol, notes)
+
+
+def _is_clock(cell: str) -> bool:
+    return bool(re.match(r"\d\d?:\d\d|\d{1,6}$", cell))
+
+
+def _without_header(table: Table, rows: list[list[str]]) -> Layout:
+    first = rows[0]
+    is_metatrader = bool(re.match(r"\d{4}\.\d\d\.", first[0]))
+    names = ["date", *["time"] * (":" in first[1]), *PRICES, *["tick volume"] * is_metatrader]
+    header = [*names, "volume", *[""] * len(first)][: len(first)]
+    layout = _layout(table, 1, header, [""] * len(header), rows, 0)
+    layout.notes.append(
+        f"The file has no header. Its columns are read as {', '.join(filter(None, header))}."
+    )
+    return layout
