@@ -570,7 +570,23 @@ class Signup(TypedDict):
     key_id: str
 
 
+class SelfService(TypedDict):
+    """Each `of_...` is the sentence with which that request would be refused, or ""."""
+
+    is_paper: bool
+    is_closed: bool
+    awaits_write_off: bool
+    cash: int
+    resets_ns: Sequence[int]
+    max_resets: int
+    of_key: str
+    of_address: str
+    of_reset: str
+    of_closing: str
+
+
 class Signups(TypedDict):
+    max_resets: int
     mode: str
     rules: tuple[Any, ...]
     accounts: int

@@ -25,6 +25,7 @@ COMMAND_KINDS: Final = frozenset(
         CommandKind.SET_PASSWORD,
         CommandKind.ADD_TEAMS,
         CommandKind.SIGN_UP,
+        CommandKind.ADD_OWN_KEY,
         CommandKind.SET_FACTOR,
         CommandKind.USE_CODE,
         CommandKind.ADD_PASSKEY,
@@ -75,7 +76,11 @@ def command_without_secrets(command: Command, swap: Swap = stand_in) -> Command:
             return *command[:-3], *hidden
         case (CommandKind.SET_FACTOR, *_, secret, digests):
             return *command[:-2], swap(secret), tuple(map(swap, digests))
-        case (CommandKind.USE_CODE | CommandKind.RENAME_PASSKEY, *_, last):
+        case (
+            CommandKind.USE_CODE | CommandKind.RENAME_PASSKEY | CommandKind.ADD_OWN_KEY,
+            *_,
+            last,
+        ):
             return *command[:-1], swap(last)
         case (CommandKind.ADD_PASSKEY, *_, credential, label, digests):
             return *command[:-3], swap(credential), swap(label), tuple(map(swap, digests))

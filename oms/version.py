@@ -100,6 +100,8 @@ class Rules:
         self.bounds_all_bookings = since_7
         """That bound also holds for corporate actions, exercises and close-outs, and for the shares
         of each account. A balance beyond it may shrink."""
+        self.notes_funded_accounts = since_7
+        """The state records that a payment has reached an account with play money."""
         self.keeps_kyc_findings = since_6
         """An adverse result of the KYC provider takes effect whatever its time, and is recorded.
         The provider's other results continue during a review."""

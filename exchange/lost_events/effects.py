@@ -42,6 +42,7 @@ from replicated_exchange.oms.operators.lost_payments import (
 from replicated_exchange.oms.operators.table import command_text
 from replicated_exchange.oms.price import format_exactly
 from replicated_exchange.oms.state.kyc import FINAL_STATES
+from replicated_exchange.oms.state.paper_accounts import CLOSING_NOTE, RESET_NOTE
 from replicated_exchange.oms.state.signups import BLOCK_NOTE
 from replicated_exchange.oms.trading.competition import START_NOTE
 from replicated_exchange.oms.trading.payments import reference_in
@@ -145,7 +146,8 @@ def matters(event: Event) -> bool:
     booked = AccountBooked(*event)
     if booked.reason == BookingReason.OPENING_CASH:
         return True
-    return booked.reason in REASONS and not booked.note.startswith(START_NOTE)
+    is_play = booked.note.startswith(START_NOTE) or booked.note in (RESET_NOTE, CLOSING_NOTE)
+    return booked.reason in REASONS and not is_play
 
 
 def items_in(

@@ -95,6 +95,7 @@ _DEBTORS_NAMED: Final = 10
 _FAR_MARKS_NAMED: Final = 5
 _OF_A_PASSKEY = NewCommand(6, 0, lambda command: (int(CommandKind.USE_CODE), *command[1:5], 0, b""))
 """No code has the step 0, so the substitute changes nothing."""
+_OF_A_CUSTOMER = _OF_A_PASSKEY._replace(since=7)
 
 
 class ExchangeService(Service):
@@ -152,6 +153,13 @@ class ExchangeService(Service):
         int(CommandKind.KEEP_CASH): NewCommand(6),
         int(CommandKind.RELEASE_PARTITION): NewCommand(6),
         int(CommandKind.SET_LIMIT_SHARES): NewCommand(6),
+        int(CommandKind.ADD_OWN_KEY): _OF_A_CUSTOMER,
+        int(CommandKind.REVOKE_OWN_KEY): _OF_A_CUSTOMER,
+        int(CommandKind.CHANGE_OWN_ADDRESS): _OF_A_CUSTOMER,
+        int(CommandKind.RESET_OWN_ACCOUNT): _OF_A_CUSTOMER,
+        int(CommandKind.CLOSE_OWN_ACCOUNT): _OF_A_CUSTOMER,
+        int(CommandKind.CLOSE_ACCOUNT): NewCommand(7),
+        int(CommandKind.SET_MAX_RESETS): NewCommand(7),
         int(CommandKind.CATCH_UP): NewCommand(7),
         int(CommandKind.END_DAY): NewCommand(7, earlier_fields=1),
         int(CommandKind.END_QUARANTINE): NewCommand(7),

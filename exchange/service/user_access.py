@@ -58,7 +58,15 @@ class UserAccess(ServiceAccess):
     session_queries = frozenset(
         {"entry_status", "firm", "ranking", "active_users", "web_gateways", "session_accounts"}
         | {"children", "venue_fills", "officers", "signup", "used_ids", "use_of_ids"}
-        | {"credentials", "shown_sessions", "messages", "ranked_code", "code_ranking"}
+        | {
+            "credentials",
+            "shown_sessions",
+            "messages",
+            "customer",
+            "address_of",
+            "ranked_code",
+            "code_ranking",
+        }
     )
     queries_hidden_from_page = frozenset({"users", "named_users", "linked_users"})
     page_commands = frozenset(

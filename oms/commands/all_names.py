@@ -30,6 +30,7 @@ from replicated_exchange.oms.commands.quarantine import *
 from replicated_exchange.oms.commands.queries import *
 from replicated_exchange.oms.commands.reference_data import *
 from replicated_exchange.oms.commands.routing import *
+from replicated_exchange.oms.commands.self_service import *
 from replicated_exchange.oms.commands.sessions import *
 from replicated_exchange.oms.commands.signup import *
 from replicated_exchange.oms.commands.surveillance import *

@@ -34,6 +34,7 @@ _BY_KIND: Final[dict[int, Needs]] = {
     Kind.REMOVE_TEAM: Needs(_SOME),  # a change of rounds counts the teams by their places
     Kind.SET_ROUND_TIMER: Needs(_SOME),
     Kind.CHANGE_ROUND: Needs(_ALL),  # all teams count at the same marks
+    Kind.CLOSE_ACCOUNT: Needs(_ALL),
     Kind.SET_FEES: Needs(_SOME),
     Kind.SETTLE: Needs(_SOME),  # a day that ends or starts gives its trades their dates first
     Kind.SET_CLEARING_RULES: Needs(_SOME),

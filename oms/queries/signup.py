@@ -58,6 +58,7 @@ def signup_summary(state: ExchangeState) -> answers.Signups:
         "rules": tuple(signups.rules),
         "accounts": signups.accounts,
         "addresses": signups.addresses,
+        "max_resets": state.paper_accounts.max_resets,
         "key_id": signups.key_id if signups.addresses else "",
     }
 

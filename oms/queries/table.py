@@ -61,6 +61,7 @@ from replicated_exchange.oms.queries.public_facts import (
     stock_locates,
     trade_date_facts,
 )
+from replicated_exchange.oms.queries.self_service import address_of, customer_facts
 from replicated_exchange.oms.queries.signup import (
     has_customers,
     invitations_page,
@@ -110,6 +111,8 @@ QUERIES: Final[dict[str, Callable[..., Any]]] = dict(
         catalog.ACTIVE_USERS.answered_by(active_users),
         catalog.OFFICERS.answered_by(officers),
         catalog.SIGNUP.answered_by(signup_facts),
+        catalog.CUSTOMER.answered_by(customer_facts),
+        catalog.ADDRESS_OF.answered_by(address_of),
         catalog.HAS_CUSTOMERS.answered_by(has_customers),
         catalog.WEB_GATEWAYS.answered_by(web_gateways),
         catalog.SESSION_ACCOUNTS.answered_by(session_accounts),

@@ -77,6 +77,7 @@ from replicated_exchange.oms.state.operator_tasks import Findings, Tasks
 from replicated_exchange.oms.state.order_amounts import OrderAmounts
 from replicated_exchange.oms.state.order_set import OrderSet
 from replicated_exchange.oms.state.order_state import Order, SpecialOrder
+from replicated_exchange.oms.state.paper_accounts import PaperAccounts
 from replicated_exchange.oms.state.partition_summaries import Summaries
 from replicated_exchange.oms.state.partitions import Canceled, Partitions, Topic
 from replicated_exchange.oms.state.payments import Payments
@@ -159,6 +160,7 @@ class ExchangeState:
     users: Users = field(default_factory=Users)
     signups: Signups = field(default_factory=Signups)
     cohorts: Cohorts = field(default_factory=Cohorts)
+    paper_accounts: PaperAccounts = field(default_factory=PaperAccounts)
     firm_actions: FirmActions = field(default_factory=FirmActions)
     competition: Competition = field(default_factory=Competition)
     fair_access: FairAccess = field(default_factory=FairAccess)

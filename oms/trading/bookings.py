@@ -15,6 +15,7 @@ from replicated_exchange.oms.accounts.limits import clamped
 from replicated_exchange.oms.events import BookingReason, Event, EventKind
 from replicated_exchange.oms.state.bookings import Reversible
 from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.signups import BLOCK_NOTE
 from replicated_exchange.oms.state.users import web_session
 from replicated_exchange.oms.trading.partition_turnover import ask_for_turnover
 from replicated_exchange.oms.trading.payments import count_booking
@@ -37,6 +38,7 @@ _CAPITAL: Final = (
     BookingReason.CORRECTION,
 )
 """These bookings are no part of the result in a ranking."""
+_FUNDING: Final = (*_CAPITAL, BookingReason.ALLOCATION)
 _OF_TRADES: Final = (BookingReason.ALLOCATION, BookingReason.BUST_ADJUSTMENT)
 _PAYMENTS: Final = (BookingReason.DEPOSIT, BookingReason.TRANSFER)
 
@@ -150,6 +152,9 @@ def report_booking(
     ):
         worth = 0 if position is None else quantity * position.mark
         team.capital = clamped(team.capital + amount + worth)
+    is_funding = reason in _FUNDING and state.rules.notes_funded_accounts
+    if is_funding and state.bookings.blocks.get(account.name) == BLOCK_NOTE:
+        state.paper_accounts.note_funds(account.name)
     balances = clamped(account.cash), 0 if position is None else clamped(position.quantity)
     moved = clamped(amount), symbol, clamped(quantity), clamped(cost)
     head = state.bookings.last_number, account.name, int(reason)

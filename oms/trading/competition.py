@@ -108,7 +108,23 @@ def book_start(
     changing at most `most` positions. Return the events, and whether all are done."""
     account, competition = ledger.accounts[name], state.competition
     note, start = f"{START_NOTE}{number}", dict(competition.shares)
-    amount = competition.cash - account.cash
+    events, is_done = book_balances(state, account, competition.cash, start, note, most)
+    if is_done:
+        competition.teams[name].capital = clamped(account.equity)
+    return events, is_done
+
+
+def book_balances(
+    state: ExchangeState,
+    account: AccountState,
+    cash: int,
+    start: dict[str, int],
+    note: str,
+    most: int,
+) -> tuple[list[Event], bool]:
+    """The same for any account, with `cash` and the shares of `start`. Its results become 0."""
+    ledger, amount = state.ledger, cash - account.cash
+    assert ledger is not None, "an account's balances need a ledger"
     reason = BookingReason.DEPOSIT if amount > 0 else BookingReason.WITHDRAWAL
     events = book(state, account, reason, amount, note=note)
     symbols = _positions_to_change(ledger, account, start)
@@ -127,7 +143,6 @@ def book_start(
     spend(state, _BOOKING_UNITS * len(symbols[:most]) + len(symbols) // 4)
     if len(symbols) > most:
         return events, False
-    competition.teams[name].capital = clamped(account.equity)
     account.equity_before = account.equity  # a loss of the last round must not reach a limit
     del state.closes.results[account.name]
     account.margin_of_moves = 0

@@ -91,6 +91,7 @@ WITH_SECRETS = (
     c.AddPasskey(Kind.ADD_PASSKEY, *OF_ANN, 3, "R3", "P1", False, 0, "SECRET-6", "SECRET-7", ()),
     c.RenamePasskey(Kind.RENAME_PASSKEY, *OF_ANN, 4, "R4", "P1", "SECRET-8"),
     c.SetPassword(Kind.SET_PASSWORD, "ann", ("SECRET-3",)),
+    c.AddOwnKey(Kind.ADD_OWN_KEY, TO_WEB_GATEWAYS, "c1", 1, "R4", "K9", 0, b"SECRET-9".ljust(32)),
     c.SignUp(Kind.SIGN_UP, TO_WEB_GATEWAYS, "R3", "C1", "key", b"a", b"a", b"", "SECRET-6"),
     c.AddTeams(Kind.ADD_TEAMS, 1, (), 1, TEAM, ("SECRET-4",), ("key-3",), (KEY,)),
 )

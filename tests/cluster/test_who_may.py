@@ -209,6 +209,13 @@ MAY_SUBMIT: Final[dict[int, str | None]] = {
     CommandKind.USE_PASSKEY: "gateway",
     CommandKind.RENAME_PASSKEY: "gateway",
     CommandKind.REMOVE_PASSKEY: "gateway",
+    CommandKind.ADD_OWN_KEY: "gateway",
+    CommandKind.REVOKE_OWN_KEY: "gateway",
+    CommandKind.CHANGE_OWN_ADDRESS: "gateway",
+    CommandKind.RESET_OWN_ACCOUNT: "gateway",
+    CommandKind.CLOSE_OWN_ACCOUNT: "gateway",
+    CommandKind.CLOSE_ACCOUNT: "operator",
+    CommandKind.SET_MAX_RESETS: "operator",
     CommandKind.KEEP_CASH: "operator",
     CommandKind.CATCH_UP: "operator",
     CommandKind.RELEASE_PARTITION: "operator",
@@ -244,6 +251,8 @@ MAY_ASK: Final = {
     "entry_status": WITH_A_ROLE | {"node"},
     "firm": WITH_A_ROLE | {"node"},  # without values; with them, only a web gateway
     "signup": WITH_A_ROLE | {"node"},  # the same
+    "customer": WITH_A_ROLE | {"node"},  # the same
+    "address_of": WITH_A_ROLE | {"node"},  # the same
     "ranking": WITH_A_ROLE | {"node"},  # the same
     "ranked_code": WITH_A_ROLE | {"node"},  # the same
     "code_ranking": WITH_A_ROLE | {"node"},  # the same

@@ -165,6 +165,8 @@ TEXTS: dict[int, tuple[tuple[Any, ...], str]] = {
         "competition teams (2 rows) --cash 5.00 --type cash",
     ),
     CommandKind.CHANGE_ROUND: ((3, True, 5_0000, 0), "competition reset --round 3 --cash 5.00"),
+    CommandKind.CLOSE_ACCOUNT: (("C1",), "accounts close C1"),
+    CommandKind.SET_MAX_RESETS: ((3,), "users signup resets 3"),
     CommandKind.REMOVE_TEAM: (("T1",), "competition remove T1"),
     CommandKind.NOTE_IDENTITIES: (
         ("compliance short-codes erase", "F 12"),

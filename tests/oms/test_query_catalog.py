@@ -49,6 +49,8 @@ def special_values(account):
         "payment": (int(CommandKind.ADJUST_CASH), account, 1, ""),
         "action_effect": ("AAPL", 1, "", 2, 1, 0),
         "shown_sessions": (TO_WEB_GATEWAYS,),
+        "customer": (TO_WEB_GATEWAYS, "ann"),
+        "address_of": ("*", "ann"),
         "signup": (TO_WEB_GATEWAYS, *[""] * 5),
         "firm": (TO_WEB_GATEWAYS, "", 0, "firm"),
     }

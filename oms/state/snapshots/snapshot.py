@@ -79,6 +79,7 @@ from replicated_exchange.oms.state.lost_history import LostHistory
 from replicated_exchange.oms.state.mark_rules import MarkRules
 from replicated_exchange.oms.state.operator_tasks import Tasks, row_without_secrets
 from replicated_exchange.oms.state.order_amounts import OrderAmounts
+from replicated_exchange.oms.state.paper_accounts import PaperAccounts
 from replicated_exchange.oms.state.partition_summaries import Summaries
 from replicated_exchange.oms.state.partitions import Partitions
 from replicated_exchange.oms.state.parts import Part, batches, take
@@ -205,6 +206,7 @@ SECTIONS: Final[dict[str, Callable[[Iterable[Part]], Any]]] = {
     "cohorts": Cohorts,
     "partitions": Partitions,
     "summaries": Summaries,
+    "paper_accounts": PaperAccounts,
 }
 """Fields of ExchangeState that store themselves: `rows()` yields tuples of plain values, none while
 the field has its initial value, and the class takes these rows back (with lists for tuples)."""
