@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from dataclasses import dataclass, field
+from itertools import zip_longest
 from typing import Final
 
 from replicated_exchange.bars.cells import is_time
@@ -131,8 +132,9 @@ def _layout(
     first_row: int,
 ) -> Layout:
     below = rows[first_row] if first_row < len(rows) else []
-    if below and not any(below[1:]) and not is_time(below[0]):  # pandas' name of the index
-        header, first_row = [below[0], *header[1:]], first_row + 1
+    if {*map(_spelled, below)} & {*_TIMES}:  # pandas writes the name of the index in its own row
+        header = [name or above for name, above in zip_longest(below, header)][: len(header)]
+        first_row += 1
     if first_row >= len(rows):
         raise table.error(
             "it has a header, but no bars: check the symbol and dates of the download"

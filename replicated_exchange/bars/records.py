@@ -142,11 +142,11 @@ def _values(
 def _time_cell(row: list[str], layout: Layout) -> str:
     if layout.clock is None:
         return row[layout.time]
-    clock = row[layout.clock].strip()
+    clock = row[layout.clock].strip() or "0"
     if clock.isdecimal():  # a spreadsheet drops the zeros in front, and Stooq always has seconds
         has_seconds = len(clock) > 4 or "per" in layout.headings
         clock = clock.zfill(6) if has_seconds else f"{clock:0>4}00"
-    return f"{row[layout.time]} {clock}"
+    return f"{row[layout.time].removesuffix('.0')} {clock}"
 
 
 def _settle_doubts(table: Table, layout: Layout, cells: Cells) -> None:

@@ -83,7 +83,11 @@ def adjust(records: Records, symbol: str, days: Sequence[int], given: list[Split
             records.notes.append(f"Bars before {day} are adjusted for a split of {_text(ratio)}.")
         elif stated and ratio != 1:
             records.notes.append(f"The prices show no split on {day}, so it is not applied.")
-        elif factors and abs(log(step := factors[at] / factors[at - 1])) > _SMALL:
+        if (
+            factors
+            and at not in of_prices
+            and abs(log(step := factors[at] / factors[at - 1])) > _SMALL
+        ):
             # Beside unadjusted prices, Yahoo has adjusted volumes, and other vendors do not.
             usual, after = median(before), median(volumes[number : number + _USUAL_DAYS])
             if usual and after and _is_nearer(after / usual, step):

@@ -120,7 +120,7 @@ class FileTable(Table):
             for cells in reader:
                 if reader.line_num > line + 1:  # the rows within the quote would be lost
                     raise csv.Error
-                if "".join(cells).strip() and not cells[0].startswith("# "):
+                if "".join(cells).strip() and not cells[0].startswith(("# ", "sep=")):
                     yield line, cells
                 line = reader.line_num + 1
         except csv.Error as error:

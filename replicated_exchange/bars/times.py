@@ -185,7 +185,7 @@ def _intraday(records: Records, stamps: array[int], zone: tzinfo | None, length_
             "The times are read as the ends of the bars, because days start one bar after a full "
             "or half hour and end on one. If they are starts, name their column Start."
         )
-    days = array("q", ((each - are_ends) // DAY_S for each in clocks_s))
+    days = array("q", ((each - bool(are_ends)) // DAY_S for each in clocks_s))
     if are_ends:
         starts_s = map(max, (each - length_s for each in times_s), chain([0], times_s))
         return Times(zone, length_s, days, array("q", starts_s), times_s)
