@@ -161,7 +161,12 @@ class Postgres(Database):
         predecessor that is frozen within a statement would keep the lock for ever."""
         is_first, self._has_begun = not self._has_begun, True
         if is_first:
-            self.execute(_END_PREDECESSORS, (fence.prefix, fence.name))
+            # Only the role that has logged in may end its sessions, not one that it has set.
+            self.execute("BEGIN; SET LOCAL ROLE NONE")
+            try:
+                self.execute(_END_PREDECESSORS, (fence.prefix, fence.name))
+            finally:
+                self.execute("ROLLBACK")
         self._lock(f"SET LOCAL application_name = '{fence.name}'; ")
         if is_first and not self.has_table(FENCES):
             self.execute(f"CREATE TABLE {FENCES} (history text PRIMARY KEY, token bigint NOT NULL)")

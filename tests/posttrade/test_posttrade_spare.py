@@ -397,7 +397,26 @@ def in_postgres(postgres_server):
     return {key: toml_text(value) for key, value in values.items()}
 
 
-def test_a_writer_ends_the_transaction_of_its_predecessor_and_all_later_ones(tmp_path, in_postgres):
+def login_that_sets_a_role(server):
+    """Its role owns the database, and has no right over the login's sessions."""
+    import psycopg  # noqa: PLC0415
+
+    name = server.new_database()
+    with psycopg.connect(server.url(), autocommit=True) as connection:
+        connection.execute(
+            f"CREATE ROLE owner_{name}; ALTER DATABASE {name} OWNER TO owner_{name}; "
+            f"CREATE USER {name} PASSWORD '{server.password}' IN ROLE owner_{name}; "
+            f"ALTER ROLE {name} SET role = owner_{name}"
+        )
+    return server.url(name, with_password=False).replace(f"{server.user}@", f"{name}@")
+
+
+@pytest.mark.parametrize("sets_a_role", [False, True])
+def test_a_writer_ends_the_transaction_of_its_predecessor_and_all_later_ones(
+    tmp_path, in_postgres, postgres_server, sets_a_role
+):
+    if sets_a_role:
+        in_postgres["store.postgres"] = toml_text(login_that_sets_a_role(postgres_server))
     location = store_location(new_local_exchange(tmp_path, PAIR | in_postgres).config)
 
     def writer(history, token):
