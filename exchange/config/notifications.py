@@ -32,8 +32,8 @@ _SENDER = Kind(
     matching(".*", _sender), 'a mail address without a name, or ""', '"exchange@example.com"'
 )
 _PUSH_SERVICES = (
-    '["fcm.googleapis.com", "*.push.apple.com", "*.push.services.mozilla.com", '
-    '"*.notify.windows.com"]'
+    '["fcm.googleapis.com", "jmt17.google.com", "*.push.apple.com", '
+    '"*.push.services.mozilla.com", "*.notify.windows.com"]'
 )
 
 

@@ -7,6 +7,7 @@ import asyncio
 import socket
 import ssl
 from collections.abc import Callable
+from contextlib import suppress
 from typing import Any, Final
 
 from yarl import URL
@@ -30,6 +31,11 @@ _LOOKUP_THREADS: Final = 64
 """A lookup cannot be canceled, so slow ones must not use up the threads of other work."""
 _ANSWER_BYTES_MAX: Final = 4_096
 _HEADERS_MAX: Final = 64
+_REASON_BYTES: Final = 200
+_REASON_S: Final = 0.5
+_REFUSALS_MAX: Final = 100
+
+logger = system.logger(__name__)
 
 
 def addresses_of(host: str) -> list[str]:
@@ -72,6 +78,7 @@ class Webhooks:
         look_up: Callable[[str], list[str]] = addresses_of,
     ) -> None:
         self._settings = settings
+        self._logged: set[tuple[str | None, int]] = set()
         self._resolver = _CheckedResolver(look_up, settings.webhook_networks)
         self._session = aiohttp.ClientSession(
             connector=aiohttp.TCPConnector(resolver=self._resolver, ssl=tls, limit=0),
@@ -120,12 +127,30 @@ class Webhooks:
             signed = signed_headers(map(key_of, delivery.secrets), delivery.id, time_s, body)
             headers = {"Content-Type": "application/json", **signed}
         headers |= {"User-Agent": "exchange-notifications", "Accept-Encoding": "identity"}
-        # The body of the answer is not read. Unless it has arrived, the connection is closed.
+        # The answer to a webhook is not read. Unless it has arrived, the connection is closed.
         request = self._session.post(url, data=body, headers=headers, allow_redirects=False)
         async with request as response:
             if is_push and response.status in push.ENDED_STATUSES:
                 return Outcome(Result.GONE, push.ENDED)
+            if is_push and 400 <= response.status < 500:
+                await self._log_refusal(url.host, response)
             return outcome_of(response.status, response.headers.get("Retry-After", ""))
+
+    async def _log_refusal(self, host: str | None, response: aiohttp.ClientResponse) -> None:
+        """Only the operator can mend it. Each status of a service is logged once."""
+        if (host, response.status) in self._logged or len(self._logged) >= _REFUSALS_MAX:
+            return
+        self._logged.add((host, response.status))
+        cause = b""
+        with suppress(TimeoutError, aiohttp.ClientError):
+            async with asyncio.timeout(_REASON_S):
+                cause = await response.content.read(_REASON_BYTES)
+        advice = ": check that notifications.push_contact has a public domain, and check the clock"
+        logger.warning(
+            "the push service %s refuses messages with status %d and %r%s",
+            *(host, response.status, cause.decode(errors="replace")),
+            advice if response.status in (401, 403) else "",
+        )
 
 
 def outcome_of(status: int, retry_after: str) -> Outcome:

@@ -113,7 +113,7 @@ class PushService:
         self.attempts += 1
         if self.status == 201:
             self.messages.append(json.loads(decrypted(body, key, auth)))
-        return web.Response(status=self.status)
+        return web.Response(status=self.status, text="BadJwtToken" * (self.status == 403))
 
     def _check_token(self, header, sender_key):
         scheme, _, rest = header.partition(" ")

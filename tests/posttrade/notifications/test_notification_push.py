@@ -71,6 +71,17 @@ async def test_a_subscription_that_has_ended_is_paused(tmp_path, status):
 
 
 @pytest.mark.embedded
+async def test_the_reason_of_a_refusal_is_logged_once(tmp_path, caplog):
+    async with PushService().running() as service:
+        office, service.status = office_of(tmp_path, service), 403
+        add_device(office, service)
+        office.happen(executed())
+        async with office.sending():
+            await wait_for(lambda: service.attempts > 2, "three attempts", 600)
+    assert caplog.text.count("'BadJwtToken': check that notifications.push_contact") == 1
+
+
+@pytest.mark.embedded
 async def test_a_device_keeps_its_key_at_a_site_that_has_another_one(tmp_path):
     async with PushService().running() as service:
         east, west = (office_of(tmp_path / name, service) for name in ("east", "west"))
