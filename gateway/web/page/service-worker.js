@@ -22,7 +22,9 @@ worker.addEventListener("install", (/** @type {any} */ event) => {
 worker.addEventListener("fetch", (/** @type {any} */ event) => {
   if (event.request.mode !== "navigate" || new URL(event.request.url).pathname !== "/") return;
   const headers = { "Content-Type": "text/html" };
-  event.respondWith(fetch(event.request).catch(() => new Response(OFFLINE, { status: 503, headers })));
+  const offline = () => new Response(OFFLINE, { status: 503, headers });
+  // A proxy answers 502, 503, 504 or a code of its own while the gateway is away.
+  event.respondWith(fetch(event.request).then((answer) => (answer.status < 500 ? answer : offline()), offline));
 });
 
 worker.addEventListener("push", (/** @type {any} */ event) => {

@@ -9,6 +9,7 @@ from support.embedded import entered
 from support.page_lab import a_desk
 from support.push_service import PushService, turn_on_push
 
+from replicated_exchange.cluster.server.http_library import web
 from replicated_exchange.harness.local import WITH_POST_TRADE
 
 pytestmark = pytest.mark.embedded(start=None)
@@ -69,6 +70,15 @@ def test_the_app_installs_and_shows_no_old_value_as_current(phone):
         await page.reload()
         await expect(page.get_by_role("heading")).to_have_text("No connection to the exchange")
         assert await page.evaluate("caches.keys()") == []
+
+        async def bad_gateway(request):
+            return web.Response(status=502, text="<h1>Bad Gateway</h1>", content_type="text/html")
+
+        await (proxy := web.ServerRunner(web.Server(bad_gateway))).setup()
+        await web.TCPSite(proxy, *desk.lab.exchange.config.addresses.web[0]).start()
+        await page.reload()
+        await expect(page.get_by_role("heading")).to_have_text("No connection to the exchange")
+        await proxy.cleanup()
         await desk.lab.exchange.restart("gateway-web-1")
         await expect(page.locator(".connection")).to_contain_text("Live")
         await page.evaluate("window.isSamePage = true")
