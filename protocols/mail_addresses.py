@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import hmac
 import re
 from typing import Final
 
@@ -20,7 +21,16 @@ ONE_ADDRESS: Final = (
 
 
 def bare_address(text: str) -> str | None:
-    """The address with its domain in small letters, if it is safe in a header and in SMTP."""
+    """The address with its domain in small letters, if it is safe in a header and in SMTP. An
+    international domain is converted to Punycode, as browsers convert it (UTS 46)."""
+    local, at, domain = text.partition("@")
+    if len(text) <= 254 and not domain.isascii():
+        import idna  # noqa: PLC0415
+
+        try:
+            text = local + at + idna.encode(domain, uts46=True).decode()
+        except ValueError:
+            return None
     found = _ADDRESS.fullmatch(text) if len(text) <= 254 else None
     return None if found is None or len(found[1]) > 64 else f"{found[1]}@{found[2].lower()}"
 
@@ -31,3 +41,8 @@ def mailbox_of(address: str) -> str:
     local, _, domain = address.lower().partition("@")
     local = local.partition("+")[0]
     return f"{local.replace('.', '')}@{_GMAIL[0]}" if domain in _GMAIL else f"{local}@{domain}"
+
+
+def keyed_digest(address: str, key: bytes) -> bytes:
+    """The nodes know an address by the start of this digest, so it never changes."""
+    return hmac.digest(key, address.lower().encode(), "sha256")

@@ -62,10 +62,17 @@ class AlertReader:
                 "this exchange sends no notifications of alerts: they need surveillance.enabled, "
                 "and notifications.mail_server or notifications.webhook_hosts in exchange.toml"
             )
-        if (port := operators_port(config, self._process)) is None:
+        return self._ask_process(remote.NOTIFICATIONS_PATH, action, values)
+
+    def _ask_process(self, path: str, action: str, values: Mapping[str, Any]) -> dict[str, Any]:
+        if (port := operators_port(self._config, self._process)) is None:
             raise Unavailable("the post-trade process cannot be asked from this machine")
-        (found,) = remote.ask(port, action, values, _SILENCE_S, remote.NOTIFICATIONS_PATH)
+        (found,) = remote.ask(port, action, values, _SILENCE_S, path)
         return dict(found)
+
+    async def addresses_for_page(self, question: Mapping[str, Any]) -> dict[str, Any]:
+        """See posttrade/notifications/customer_addresses.py."""
+        return await _for_page(self._ask_process, remote.CUSTOMERS_PATH, "addresses", question)
 
     async def ask_for_page(self, question: str, values: Mapping[str, Any]) -> dict[str, Any]:
         return await _for_page(self.answer, question, values)

@@ -18,6 +18,7 @@ from replicated_exchange.exchange.nodes import Nodes
 from replicated_exchange.exchange.records.archive_location import event_source
 from replicated_exchange.posttrade.follower import ConsumerRunner
 from replicated_exchange.posttrade.gateway_port import PortRoute
+from replicated_exchange.posttrade.notifications.customer_addresses import address_routes
 from replicated_exchange.posttrade.notifications.database import Database
 from replicated_exchange.posttrade.notifications.dispatcher import Dispatcher
 from replicated_exchange.posttrade.notifications.letters import LetterRules, Letters
@@ -72,7 +73,7 @@ def notification_parts(
         limits = signup.mails_per_address, signup.mails_per_hour, signup.link_minutes
         rules = LetterRules(*limits, config.web.public_url)
         letters = Letters(database, own, rules, Mailer(own, tls, _password(own)), standing)
-        for_web += letters.routes()
+        for_web += letters.routes() + address_routes(database)
         parts.append(letters)
     if surveillance is not None:
         page_url = config.operations.public_url

@@ -236,12 +236,14 @@ def operations(config: Config, process: Process) -> Factory:
     from replicated_exchange.exchange.records.alert_reader import AlertReader
     from replicated_exchange.exchange.records.store_reader import LEDGER_S, PAGE_S, store_asker
     from replicated_exchange.gateway.operations.server import OperationsSite
+    from replicated_exchange.gateway.operations.signups import SignupSite
 
     own = settings.operations_settings(config, process.number)
     tls = Nodes(config, process).tls
     cluster, store = _cluster_client(config, process), store_asker(config, process.name, PAGE_S)
     ledger = store_asker(config, process.name, LEDGER_S)
     reader, notifies = AlertReader(config, process.name), config.notifications.is_enabled
+    signup = SignupSite(config.web.public_url, reader.addresses_for_page)
     partitions = None
     if config.partitions:
         from replicated_exchange.exchange.wiring.operations_parts import partitioned
@@ -257,6 +259,7 @@ def operations(config: Config, process: Process) -> Factory:
         ledger=ledger,
         alerts=reader.ask_for_page if config.has_surveillance else None,
         notifications=reader.notifications_for_page if notifies else None,
+        signup=signup if config.signup.is_enabled else None,
     )
 
 

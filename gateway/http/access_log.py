@@ -46,7 +46,7 @@ _HARMLESS: Final = re.compile(
     r"[\w.:,+-]{0,32}|[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}", re.ASCII
 )
 """Names, numbers, times and UUIDs. Tokens and the secrets of keys are longer."""
-_PARAMETERS: Final = ("account", "client_order_id", "symbol", "symbols")
+_PARAMETERS: Final = ("account", "client_order_id", "code_id", "first", "symbol", "symbols")
 _SEGMENTS_MAX: Final = 8
 _ROLES: Final = {int(role): role.name.lower() for role in UserRole}
 _BEFORE_THE_LIMIT: Final = (Code.NOT_AUTHENTICATED, Code.CUT_OFF)

@@ -78,6 +78,7 @@ from replicated_exchange.gateway.operations.partitions.sources import (
 )
 from replicated_exchange.gateway.operations.sampler import OF_THE_EXCHANGE, Sampler, figures_of
 from replicated_exchange.gateway.operations.settings import OperationsSettings, Watched
+from replicated_exchange.gateway.operations.signups import Signups, SignupSite
 from replicated_exchange.gateway.records.store_search import AskStore
 from replicated_exchange.gateway.ticker import Ticker
 from replicated_exchange.gateway.web.page import PAGE
@@ -142,11 +143,12 @@ class OperationsSite:
         alerts: AskAlerts | None = None,
         notifications: AskAlerts | None = None,
         partitions: Partitioned | None = None,
+        signup: SignupSite | None = None,
     ) -> None:
         """`tls`: the certificate with which commands are given. `ledger` asks the same store as
         `store`, and waits longer. With `partitions`, these and the settings are home's."""
         self._settings = settings
-        self._tls = tls
+        self._tls, self._signup = tls, signup
         self._notifications, self._partitions = notifications, partitions
         self._users = UserDirectory(TO_OPERATIONS_PAGES)
         self._knows_users = False
@@ -327,6 +329,8 @@ class OperationsSite:
         return application
 
     def _routes(self) -> list[Route]:
+        actions = Actions([each.nodes for each in self._sources], self._tls, self._overview)
+        at_home = Facts(self._cluster, self._overview.connections)
         return [
             Route(
                 *("GET", "/v1/overview", self._show_overview, "Show the state of the exchange"),
@@ -353,6 +357,7 @@ class OperationsSite:
                 query=PartitionQuery,
             ),
             *self._routes_of_views(),
+            *Signups(at_home, actions, self._signup).routes(),
         ]
 
     def _routes_of_views(self) -> list[Route]:

@@ -19,8 +19,10 @@ from replicated_exchange.posttrade.consumer import Unavailable
 PATH: Final = "/operators/reports/"
 ALERTS_PATH: Final = "/operators/alerts/"
 NOTIFICATIONS_PATH: Final = "/operators/notifications/"
+CUSTOMERS_PATH: Final = "/operators/customers/"
 GAPS_PATH: Final = "/operators/gaps/"
 _SWITCHED_OFF: Final = {
+    CUSTOMERS_PATH: "it runs without [signup], or an earlier release: restart it",
     GAPS_PATH: "it runs an earlier release: restart it with this one",
     PATH: "its reporting store is disabled: see store.enabled",
     ALERTS_PATH: "its surveillance is disabled: see surveillance.enabled",

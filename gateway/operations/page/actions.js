@@ -24,7 +24,7 @@ const BUST_MS = 150_000; // an older trade is looked up in the events of two day
  *   onlyWith?: (values: Record<string, string>) => boolean}} Field names: which of /v1/names can be chosen
  * @typedef {{title: string, text: string, button: string, path: string, word?: string,
  *   fields?: Field[], first?: Record<string, string>, detailsAt?: string, lines?: string[], answerMs?: number, reasonLength?: number,
- *   isReasonOptional?: boolean, fileName?: (values: Record<string, string>) => string,
+ *   isReasonOptional?: boolean, onDone?: (answer: any) => void, fileName?: (values: Record<string, string>) => string,
  *   body: (values: Record<string, string>, isAsked: boolean) => object}} Action detailsAt: the path of a change that is shown whole before it is answered;
  *   isAsked: the operator has seen the exchange's question about these values; fileName: the answer is a file
  */
@@ -256,6 +256,7 @@ function ActionForm({ action }) {
       }
       if (action.fileName) saveBlob(action.fileName(sent), new Blob([found]));
       else notify(found.missing_partitions ? "bad" : found.change ? "plain" : "good", found.text);
+      action.onDone?.(found);
       close();
     } catch (error) {
       const isInDoubt = error instanceof Refusal && error.isInDoubt;

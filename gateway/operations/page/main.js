@@ -17,11 +17,12 @@ import { Nodes } from "./nodes.js";
 import { Overview } from "./overview.js";
 import { Sign, inPartition } from "./parts.js";
 import { OrdersView, TradesView, orderAddress } from "./records.js";
+import { Signups } from "./signups.js";
 import { LEVELS, VIEWS, levelOf, logIn, logOut, resume, start, store } from "./state.js";
 
 /** By the keys of VIEWS. */
 const COMPONENTS = new Map(Object.entries({
-  "": Overview, instruments: Instruments, accounts: Accounts, sessions: Sessions,
+  "": Overview, instruments: Instruments, accounts: Accounts, signups: Signups, sessions: Sessions,
   orders: OrdersView, trades: TradesView, clearing: ClearingView, compliance: ComplianceView, audit: Audit, nodes: Nodes,
 }));
 

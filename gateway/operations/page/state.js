@@ -24,7 +24,7 @@ export const LEVELS = {
 
 /** The views by the start of their addresses. */
 export const VIEWS = {
-  "": "Overview", instruments: "Instruments", accounts: "Accounts", sessions: "Sessions",
+  "": "Overview", instruments: "Instruments", accounts: "Accounts", signups: "Sign-ups", sessions: "Sessions",
   orders: "Orders", trades: "Trades", clearing: "Clearing", compliance: "Compliance", audit: "Audit trail", nodes: "Nodes",
 };
 

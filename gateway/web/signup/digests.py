@@ -13,7 +13,7 @@ from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.server.small_files import is_missing_or_empty
 from replicated_exchange.gateway.http.tokens import read_or_make_key
 from replicated_exchange.oms.state.signups import DIGEST_BYTES
-from replicated_exchange.protocols.mail_addresses import mailbox_of
+from replicated_exchange.protocols.mail_addresses import keyed_digest, mailbox_of
 
 _CODE_BYTES: Final = 10
 """Nobody can search 80 bits, so a fast hash without a key protects them."""
@@ -40,8 +40,7 @@ def digests_of(address: str, key: bytes) -> AddressDigests:
     if not key:
         return AddressDigests()
     key_id, exact, mailbox = (
-        hmac.digest(key, text.encode(), "sha256")[:DIGEST_BYTES]
-        for text in ("", address.lower(), mailbox_of(address))
+        keyed_digest(text, key)[:DIGEST_BYTES] for text in ("", address, mailbox_of(address))
     )
     return AddressDigests(key_id[:4].hex(), exact, mailbox)
 

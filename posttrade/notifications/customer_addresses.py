@@ -1,0 +1,75 @@
+"""Finds the mail addresses of customers. The nodes have only their digests, and the destinations
+have the addresses themselves."""
+
+from __future__ import annotations
+
+import json
+import sqlite3
+from collections.abc import Callable
+from functools import partial
+from typing import Annotated, Any
+
+import msgspec
+
+from replicated_exchange.cluster.server.http_library import web
+from replicated_exchange.oms.queries.cohorts import CUSTOMERS_PER_PAGE
+from replicated_exchange.oms.state.signups import DIGEST_BYTES
+from replicated_exchange.posttrade.consumer import Unavailable
+from replicated_exchange.posttrade.gateway_port import Caller, PortRoute, Refusal
+from replicated_exchange.posttrade.notifications.database import Database, address_key
+from replicated_exchange.posttrade.reports.remote import CUSTOMERS_PATH
+from replicated_exchange.protocols.mail_addresses import keyed_digest
+
+
+class _Question(msgspec.Struct, forbid_unknown_fields=True):
+    """Asks for the address behind the digest of each user, and for the digest of `address`."""
+
+    key_id: str
+    digests: Annotated[dict[str, str], msgspec.Meta(max_length=CUSTOMERS_PER_PAGE)] = {}
+    address: str = ""
+
+
+def address_routes(database: Database) -> list[PortRoute]:
+    async def read(work: Callable[[sqlite3.Connection], Any]) -> Any:
+        try:
+            return await database.run(work)
+        except Unavailable as error:
+            raise Refusal(503, "no mail address can be looked up now: try again") from error
+
+    async def for_gateway(request: web.Request) -> web.Response:
+        return web.json_response(await read(partial(_mailboxes, request.query.get("user", ""))))
+
+    async def for_operator(request: web.Request) -> web.Response:
+        """The answer has the form that posttrade/reports/remote.py reads."""
+        try:
+            asked = msgspec.json.decode(await request.read(), type=_Question)
+        except msgspec.DecodeError as error:
+            raise Refusal(400, f"the question is invalid: {error}") from error
+        found = json.dumps([await read(partial(_answer, asked))])
+        return web.Response(text=f"{found}\n{{}}\n", content_type="application/x-ndjson")
+
+    return [
+        PortRoute(Caller.WEB_GATEWAY, web.get("/mailboxes", for_gateway)),
+        PortRoute(Caller.OPERATOR, web.post(f"{CUSTOMERS_PATH}addresses", for_operator)),
+    ]
+
+
+def _mailboxes(user: str, db: sqlite3.Connection) -> list[str]:
+    query = "SELECT lower(address) FROM destinations WHERE (user, channel) = (?, 'MAIL')"
+    return [address for (address,) in db.execute(query, (user,))]
+
+
+def _answer(asked: _Question, db: sqlite3.Connection) -> dict[str, Any]:
+    """A customer's other destinations stay private, and cannot pass for the confirmed address."""
+    key = address_key(db, asked.key_id)
+
+    def digest_of(address: str) -> str:
+        return keyed_digest(address, key)[:DIGEST_BYTES].hex()
+
+    addresses = {
+        user: address
+        for user, digest in asked.digests.items()
+        for address in _mailboxes(user, db)
+        if digest_of(address) == digest
+    }
+    return {"addresses": addresses, "digest": digest_of(asked.address) if key else ""}
