@@ -141,6 +141,10 @@ class GatewayProcess(ABC, Generic[Settings]):
     async def end_clients(self) -> None:
         """End the connections of clients before the gateway stops. Their last commands are sent."""
 
+    def further_handshakes(self) -> int:
+        """The handshakes of TCP and of TLS that may be in progress beyond the usual limits."""
+        return 0
+
     def needs_every_tick(self) -> bool:
         """Whether a client is connected, or anything else has a time limit or counts ticks."""
         return True
@@ -203,6 +207,7 @@ class GatewayProcess(ABC, Generic[Settings]):
             lambda names: self._accept(),
             settings.tls,
             self.handshake_timeout_s,
+            self.further_handshakes(),
         )
         self._order_entry, cluster = self.open(loop)
         self._cluster = cluster

@@ -79,6 +79,14 @@ def _not_ascii(request: web.BaseRequest) -> str | None:
     return next((name for name in names if not request.headers.get(name, "").isascii()), None)
 
 
+def spare_files(connections: int, wanted: int) -> int:
+    """How many of `wanted` further descriptors the process can use beside its connections."""
+    files, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
+    if not system.owns_process() or files == resource.RLIM_INFINITY:
+        return wanted
+    return max(0, min(wanted, files - _OTHER_FILES - connections))
+
+
 def _within_file_limit(connections: int) -> int:
     """Connections must not take the last descriptors: a file that cannot be opened stops a
     process."""

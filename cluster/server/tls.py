@@ -38,7 +38,7 @@ WITNESS_NAME: Final = "witness"
 """The name in the certificate of the witness, which no node accepts."""
 _SHUTDOWN_TIMEOUT_S: Final = 2.0
 _REPORT_EVERY_S: Final = 1.0
-_BACKLOG: Final = 100
+BACKLOG: Final = 100
 _ACCEPT_PAUSE_S: Final = 0.1
 _FOREIGN_ACCESS: Final = stat.S_IRWXG | stat.S_IRWXO
 
@@ -262,6 +262,7 @@ class Listener:
     context: ssl.SSLContext | None
     handshakes_max: int = field(default_factory=lambda: HANDSHAKES_MAX)
     handshake_timeout_s: float = field(default_factory=lambda: HANDSHAKE_TIMEOUT_S)
+    backlog: int = BACKLOG
 
     def __post_init__(self) -> None:
         self.refused = 0
@@ -287,11 +288,13 @@ class Listener:
         """Listen. Raises OSError when the port is taken."""
         loop = asyncio.get_running_loop()
         if self.context is None:
-            self._server = await loop.create_server(lambda: self.make(None), bind.host, bind.port)
+            self._server = await loop.create_server(
+                lambda: self.make(None), bind.host, bind.port, backlog=self.backlog
+            )
             self._address = Address(*self._server.sockets[0].getsockname()[:2])
         else:
             # create_server(ssl=...) neither reports failed handshakes nor limits their number.
-            listening = socket.create_server((bind.host, bind.port), backlog=_BACKLOG)
+            listening = socket.create_server((bind.host, bind.port), backlog=self.backlog)
             listening.setblocking(False)
             self._address = Address(*listening.getsockname()[:2])
             self._accepting = loop.create_task(self._accept(listening), name=f"accept on {bind}")

@@ -12,14 +12,16 @@ _UNPACKED_MAX: Final = 50_000
 
 
 class UserTable:
-    """Users by name, by key and by subject. An idle user has no object that the garbage collector
-    visits. Rows may arrive out of order, so a key or a subject belongs to its latest claimant."""
+    """Users by name, key, passkey and subject. An idle user has no object that the garbage
+    collector visits. Rows may arrive out of order, so a key or a subject belongs to its latest
+    claimant."""
 
     def __init__(self) -> None:
         self._rows: dict[str, bytes] = {}
         self._unpacked: dict[str, User] = {}
         self._keys: dict[str, tuple[str, bytes]] = {}
         self._subjects: dict[str, str] = {}
+        self._passkeys: dict[str, str] = {}
 
     def __len__(self) -> int:
         return len(self._rows)
@@ -49,6 +51,10 @@ class UserTable:
         user = self.get(self._subjects.get(f"{issuer}\n{subject}", ""))
         return user if user is not None and user.owner == owner else None
 
+    def with_passkey(self, passkey_id: str) -> User | None:
+        """The owner of a passkey."""
+        return self.get(self._passkeys.get(passkey_id, ""))
+
     def put(self, user: User) -> None:
         """Add a user, or replace the one of the same name."""
         name = user.name
@@ -59,9 +65,13 @@ class UserTable:
                     del self._keys[key_id]
             if self._subjects.get(subject := "\n".join(before.subject)) == name:
                 del self._subjects[subject]
+            for passkey_id, *_ in before.passkeys:
+                self._passkeys.pop(passkey_id, None)
         # The copy has the exact size, and the encoder's result may have spare room.
         self._rows[name] = bytes(memoryview(pack(user.row()[1:])))
         for key_id, digest in user.keys:
             self._keys[key_id] = name, digest
         if user.subject:
             self._subjects["\n".join(user.subject)] = name
+        for passkey_id, *_ in user.passkeys:
+            self._passkeys[passkey_id] = name

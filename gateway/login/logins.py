@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, Protocol
 
 from msgspec import Struct
 
@@ -41,6 +41,13 @@ _LOGGED_OUT_S: Final = 400 * 86_400
 _UNITS_PER_CURRENCY: Final = 10_000
 
 
+class UserMail(Protocol):
+    """The mail addresses of users, at a process that has sign-up."""
+
+    async def address_of(self, user: str) -> str: ...
+    async def report_passkey(self, user: str) -> None: ...
+
+
 class Logins:
     """The parts that all routes of logins share."""
 
@@ -54,6 +61,7 @@ class Logins:
         has_tls: bool,
         equity_of: Callable[[str], Awaitable[int]] | None = None,
         name_of: Callable[[str, str], Awaitable[str]] | None = None,
+        mail: UserMail | None = None,
     ) -> None:
         """`person_of` describes a user to the page. `has_tls`: the process itself speaks TLS.
         `equity_of` takes an account, and may raise ApiError. So may `name_of`, which takes a mail
@@ -62,6 +70,7 @@ class Logins:
         self.directory = authentication.directory
         self.settings = settings
         self.codes = codes
+        self.mail = mail
         self.person_of = person_of
         self.is_secure = has_tls or authentication.proxy.has_https
         """Browsers use TLS, and must send the cookie only over it."""
@@ -76,8 +85,8 @@ class Logins:
         if settings.passkeys:
             from replicated_exchange.gateway.login import passkeys  # noqa: PLC0415
 
-            name = settings.authenticator_name
-            self.passkeys = passkeys.Passkeys(self.tickets, authentication.proxy, name)
+            name, key = settings.authenticator_name, authentication.tokens.ticket_key
+            self.passkeys = passkeys.Passkeys(self.tickets, authentication.proxy, name, key)
         # Each use is an entry of the log, and a program can sign without pause.
         self._passkey_uses = RateLimit(per_minute=30, burst=30)
 

@@ -14,7 +14,7 @@ _Bytes = Annotated[str, Meta(max_length=16_384)]
 
 
 class AssertionResponse(Struct):
-    """The signature of a challenge. `userHandle` names the user."""
+    """The signature of a challenge. `userHandle` is the user's `id` in the enrolment."""
 
     clientDataJSON: _Bytes
     authenticatorData: _Bytes

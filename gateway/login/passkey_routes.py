@@ -6,7 +6,6 @@ from typing import TYPE_CHECKING, Annotated, Any, Final
 
 from msgspec import Meta, Struct
 
-from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.server.http_library import web
 from replicated_exchange.gateway.http.access_log import NOTE
 from replicated_exchange.gateway.http.amounts import NS_PER_S
@@ -144,7 +143,7 @@ class PasskeyHandlers:
     async def log_in(self, call: Call) -> web.Response:
         """POST /v1/login/passkey. Nobody can guess a signature, so a refusal delays nobody."""
         origin, assertion = self._passkeys.origin_of(call.request), call.body.passkey
-        user = self._directory.users.get(self._passkeys.name_in(assertion)) or NOBODY.user
+        user = self._passkeys.claimed(self._directory.users, assertion) or NOBODY.user
         call.request[NOTE].claimed = user.name
         signed = self._passkeys.check(origin, user, assertion)
         if signed is not None and not user.logs_in_alone(signed.passkey):
@@ -170,20 +169,22 @@ class PasskeyHandlers:
         if await self._directory.active_rules() < _SINCE_RULES:
             detail = "passkeys can be added once the operator has finished the exchange's upgrade"
             raise ApiError(Code.NOT_ALLOWED, detail)
-        return self._passkeys.creation_options(origin, await confirmed(self._logins, call))
+        user, mail = await confirmed(self._logins, call), self._logins.mail
+        address = await mail.address_of(user.name) if mail else ""
+        return self._passkeys.creation_options(origin, user, address)
 
     async def add(self, call: Call) -> web.Response:
         """POST /v1/passkeys."""
         user, origin = person_in(call), self._passkeys.origin_of(call.request)
         asked: NewPasskey = call.body
         created = self._passkeys.created(origin, user, asked.credential)
-        passkey_id, label = system.token_hex(8), self._sealed(user, asked.label)
+        label = self._sealed(user, asked.label)
         recovery = {} if user.has_factor else new_recovery_codes()
         head = self._directory.head(CommandKind.ADD_PASSKEY, user)
-        changed = await self._change(
-            AddPasskey(*head, passkey_id, *created, label, (*recovery.values(),))
-        )
-        answer = json_response(AddedPasskey(passkey_id, [*recovery]))
+        changed = await self._change(AddPasskey(*head, *created, label, (*recovery.values(),)))
+        if self._logins.mail:
+            await self._logins.mail.report_passkey(user.name)
+        answer = json_response(AddedPasskey(created.passkey_id, [*recovery]))
         return self._logins.with_login(answer, changed)
 
     async def rename(self, call: Call) -> ListedPasskey:

@@ -6,7 +6,9 @@ The nodes keep the time of each passkey's last challenge, and accept only a late
 
 from __future__ import annotations
 
+import hmac
 from contextlib import suppress
+from itertools import count
 from typing import Any, Final, NamedTuple
 from urllib.parse import urlsplit
 
@@ -21,6 +23,7 @@ from replicated_exchange.cluster.server.http_library import web
 from replicated_exchange.cluster.server.limited_log import LimitedLog
 from replicated_exchange.gateway.http.errors import ApiError, Code
 from replicated_exchange.gateway.http.proxy import Proxy
+from replicated_exchange.gateway.http.user_table import UserTable
 from replicated_exchange.gateway.login.passkey_json import Assertion, Attestation
 from replicated_exchange.gateway.login.sealing import Tickets
 from replicated_exchange.gateway.login.settings import suits_passkeys
@@ -34,6 +37,9 @@ _ALGORITHMS: Final = [
 _PUBLIC_KEY_BYTES_MAX: Final = 1_100  # RSA with 8,192 bits
 _TIMEOUT_MS: Final = 300_000
 _ASSERTION: Final = "passkey"
+_OPAQUE: Final = b"\xff"
+"""A user handle is this byte and the id of the passkey. No user name starts with it."""
+_ID_BYTES: Final = 16
 _VERIFIED: Final = structs.UserVerificationRequirement.REQUIRED
 
 logger = system.logger(__name__)
@@ -48,8 +54,9 @@ class Signed(NamedTuple):
 
 
 class Created(NamedTuple):
-    """The values of AddPasskey that come from the authenticator."""
+    """The values of AddPasskey that come from the ceremony."""
 
+    passkey_id: str
     is_synced: bool
     counter: int
     credential: str
@@ -59,8 +66,9 @@ class Passkeys:
     """Makes the options for a browser, and checks its answers. The library reports malformed input
     with exceptions of any type."""
 
-    def __init__(self, tickets: Tickets, proxy: Proxy, exchange: str) -> None:
-        """`exchange` is the name that authenticators show."""
+    def __init__(self, tickets: Tickets, proxy: Proxy, exchange: str, key: bytes) -> None:
+        """`exchange` is the name that authenticators show. `key` is a secret of this exchange."""
+        self._handle_key = hmac.digest(key, b"user handles", "sha256")
         self._tickets = tickets
         self._proxy = proxy
         self._exchange = exchange
@@ -96,17 +104,21 @@ class Passkeys:
         )
         return helpers.options_to_json_dict(options)
 
-    def name_in(self, assertion: Assertion) -> str:
-        """The user whom an assertion claims, or ""."""
-        with suppress(ValueError):
-            return base64url_to_bytes(assertion.response.userHandle or "").decode()
-        return ""
+    def claimed(self, users: UserTable, assertion: Assertion) -> User | None:
+        """The user whom an assertion claims. A passkey of release 0.4 has the name as handle."""
+        handle = _handle_in(assertion)
+        if handle.startswith(_OPAQUE):
+            return users.with_passkey(handle[1:].hex())
+        return users.get(handle.decode(errors="replace"))
 
     def check(self, origin: str, user: User, assertion: Assertion) -> Signed | None:
         """The proof in a right assertion that this process does not know as used."""
         owned = (each for each in user.all_passkeys() if _parts(each)[0] == assertion.id)
         passkey = next(owned, None)
-        if passkey is None or self.name_in(assertion) not in ("", user.name):
+        if passkey is None:
+            return None
+        handles = "", user.name.encode().hex(), _OPAQUE.hex() + passkey.passkey_id
+        if _handle_in(assertion).hex() not in handles:
             return None
         try:
             challenge, value = self._challenge_in(assertion.response.clientDataJSON, _ASSERTION)
@@ -127,15 +139,21 @@ class Passkeys:
             return None
         return Signed(passkey, challenge_ns, verified.new_sign_count)
 
-    def creation_options(self, origin: str, user: User) -> dict[str, Any]:
-        """The options of `navigator.credentials.create()`. The user handle is the name, so a login
-        needs no index of all passkeys."""
+    def creation_options(self, origin: str, user: User, address: str) -> dict[str, Any]:
+        """The options of `navigator.credentials.create()`. A device keeps one passkey for each RP
+        ID and user handle. An RP ID has no port, so the handle must differ between exchanges."""
+        # The id of a removed passkey is used again, so that a device replaces its useless copy.
+        texts = (f"{place} {origin} {user.name}".encode() for place in count())
+        ids = (hmac.digest(self._handle_key, text, "sha256")[:_ID_BYTES] for text in texts)
+        passkey_id = next(each for each in ids if user.passkey(each.hex()) is None)
+        shown = address or user.name
         options = webauthn.generate_registration_options(
             rp_id=_rp_id(origin),
             rp_name=self._exchange,
-            user_name=user.name,
-            user_id=user.name.encode(),
-            challenge=self._tickets.make(b"", _creation(user)).encode(),
+            user_name=shown,
+            user_display_name=f"{shown} at {urlsplit(origin).netloc}",
+            user_id=_OPAQUE + passkey_id,
+            challenge=self._tickets.make(passkey_id, _creation(user)).encode(),
             timeout=_TIMEOUT_MS,
             authenticator_selection=structs.AuthenticatorSelectionCriteria(
                 resident_key=structs.ResidentKeyRequirement.REQUIRED, user_verification=_VERIFIED
@@ -148,7 +166,9 @@ class Passkeys:
     def created(self, origin: str, user: User, attestation: Attestation) -> Created:
         """The new passkey in a browser's answer. Raises ApiError with the cause."""
         try:
-            challenge, _ = self._challenge_in(attestation.response.clientDataJSON, _creation(user))
+            challenge, passkey_id = self._challenge_in(
+                attestation.response.clientDataJSON, _creation(user)
+            )
             verified = webauthn.verify_registration_response(
                 credential=msgspec.to_builtins(attestation),
                 expected_challenge=challenge,
@@ -171,7 +191,7 @@ class Passkeys:
             raise ApiError(Code.INVALID_FIELD, detail) from None
         is_synced = verified.credential_device_type is structs.CredentialDeviceType.MULTI_DEVICE
         credential = f"{attestation.id}.{bytes_to_base64url(key)}"
-        return Created(is_synced, verified.sign_count, credential)
+        return Created(passkey_id.hex(), is_synced, verified.sign_count, credential)
 
     def _challenge_in(self, client_data: str, purpose: str) -> tuple[bytes, bytes]:
         """The challenge that a browser has answered, and the value of that ticket."""
@@ -184,13 +204,19 @@ class Passkeys:
         return data.challenge, value
 
 
+def _handle_in(assertion: Assertion) -> bytes:
+    with suppress(ValueError):
+        return base64url_to_bytes(assertion.response.userHandle or "")
+    return b""
+
+
 def _rp_id(origin: str) -> str:
     return urlsplit(origin).hostname or ""
 
 
 def _creation(user: User) -> str:
     """The challenge is used once, because its use starts the next generation."""
-    return f"new passkey {user.generation} {user.name}"
+    return f"id of a new passkey {user.generation} {user.name}"
 
 
 def _parts(passkey: Passkey) -> tuple[str, str]:

@@ -9,7 +9,7 @@ from msgspec import Meta, Struct
 
 from replicated_exchange.cluster.server.admission.passwords import (
     MAX_PASSWORD_LENGTH,
-    hash_password,
+    hash_user_password,
 )
 from replicated_exchange.cluster.server.http_library import web
 from replicated_exchange.gateway.http.authentication import NOBODY
@@ -17,6 +17,7 @@ from replicated_exchange.gateway.http.endpoint import Access, Call, Route, probl
 from replicated_exchange.gateway.http.errors import ApiError, Code
 from replicated_exchange.gateway.login.logins import Logins
 from replicated_exchange.gateway.login.passkey_json import Assertion
+from replicated_exchange.gateway.login.weak_passwords import weakness
 
 NEW_PASSWORD_LENGTH_MIN: Final = 8
 
@@ -26,15 +27,18 @@ NewPassword = Annotated[
     Meta(
         min_length=NEW_PASSWORD_LENGTH_MIN,
         max_length=MAX_PASSWORD_LENGTH,
-        description="Printable ASCII characters.",
+        description="Printable characters. A password that is easy to guess is refused.",
     ),
 ]
 
 
-def check_new_password(field: str, password: str) -> None:
-    """Raise ApiError for a NewPassword that cannot be hashed."""
-    if not (password.isascii() and password.isprintable()):
-        raise ApiError(Code.INVALID_FIELD, f"{field} must consist of printable ASCII characters")
+def check_new_password(field: str, password: str, *names: str) -> None:
+    """Raise ApiError for a NewPassword that cannot be hashed, or is easy to guess from `names`."""
+    if not password.isprintable():
+        raise ApiError(Code.INVALID_FIELD, f"{field} must consist of printable characters")
+    if cause := weakness(password, names):
+        detail = f"the new password {cause}: choose another, such as three unrelated words"
+        raise ApiError(Code.INVALID_FIELD, detail)
 
 
 class Login(Struct, forbid_unknown_fields=True):
@@ -122,15 +126,15 @@ class PasswordHandlers:
         """POST /v1/password. All logins and tokens of the user end, and the caller gets a new
         login."""
         asked: PasswordChange = call.body
-        check_new_password("newPassword", asked.newPassword)
         name = call.identity.user.name
+        check_new_password("newPassword", asked.newPassword, name)
         user = await self._logins.by_password(call, name, asked.password, asked.code, asked.passkey)
         if user is None:
             raise ApiError(Code.NOT_THE_PASSWORD)
         async with self._hashing:  # a hash occupies a core for 50 ms
             if not self._directory.is_current(user):
                 raise ApiError(Code.NOT_THE_PASSWORD)
-            hashed = await asyncio.to_thread(hash_password, asked.newPassword)
+            hashed = await asyncio.to_thread(hash_user_password, asked.newPassword)
         changed = await self._directory.change_password(user, str(hashed))
         if changed is None:
             raise ApiError(Code.NOT_THE_PASSWORD)

@@ -18,7 +18,7 @@ from replicated_exchange.cluster.server.admission.password_checks import (
 )
 from replicated_exchange.cluster.server.failures import report_failure
 from replicated_exchange.cluster.server.http_library import aiohttp, web
-from replicated_exchange.cluster.server.http_server import HttpServer
+from replicated_exchange.cluster.server.http_server import HttpServer, spare_files
 from replicated_exchange.cluster.server.websockets import Pacer
 from replicated_exchange.gateway.currency import Currency
 from replicated_exchange.gateway.dates import Dates
@@ -71,6 +71,7 @@ from replicated_exchange.gateway.web.post_trade import PostTrade
 from replicated_exchange.gateway.web.rate_classes import RateClasses
 from replicated_exchange.gateway.web.settings import WebGatewaySettings
 from replicated_exchange.gateway.web.signup.links import Links
+from replicated_exchange.gateway.web.signup.mailboxes import Mailboxes
 from replicated_exchange.gateway.web.signup.registry import Registry
 from replicated_exchange.gateway.web.signup.reset_routes import ResetHandlers
 from replicated_exchange.gateway.web.signup.signup_routes import SignupHandlers
@@ -100,6 +101,10 @@ _IDLE_S: Final = 75.0
 """Longer than clients keep connections that they use again: one that is closed while an order is on
 its way leaves its client in doubt."""
 _HANDSHAKE_S: Final = 10.0
+_FURTHER_HANDSHAKES: Final = 768
+"""A browser opens six connections, and a whole room may load the page at once."""
+_TYPOS: Final = 200
+"""Wrong passwords of a room of people with one IP address, which must not delay the others."""
 _IN_FLIGHT_S: Final = 3.0
 """How long a gateway that stops waits for the requests that it has. It outlasts an election."""
 
@@ -137,6 +142,9 @@ class WebGateway(GatewayProcess[WebGatewaySettings]):
     @property
     def handshake_timeout_s(self) -> float:
         return _HANDSHAKE_S
+
+    def further_handshakes(self) -> int:
+        return spare_files(self.settings.max_connections, _FURTHER_HANDSHAKES)
 
     def new_connection(self) -> asyncio.Protocol:
         return self._site.server.connection()
@@ -221,7 +229,7 @@ class WebSite:
         entry.on_batches.append(self._kyc.on_batch)
         self.has_users = False
         self.accounts = Accounts(entry, self.users)
-        passwords = PasswordChecks(system.monotonic_ns, threads.run_aside)
+        passwords = PasswordChecks(system.monotonic_ns, threads.run_aside, free_per_address=_TYPOS)
         self._authentication = Authentication(
             *(self.users, tokens, passwords),
             proxy=Proxy("web", settings.public_url, settings.trusted_proxies),
@@ -332,6 +340,7 @@ class WebSite:
             has_tls=self.settings.tls is not None,
             equity_of=self._equity,
             name_of=registry.user_name if signup.is_enabled else None,
+            mail=Mailboxes(links, registry, post_trade) if signup.is_enabled else None,
         )
         return [
             *self._order_routes,

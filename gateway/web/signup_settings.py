@@ -30,8 +30,8 @@ class SignupSettings:
     link_minutes: Annotated[int, Meta(ge=1, le=1_440)] = 60
     """How long the link in a mail is valid."""
     attempts_per_client: Annotated[int, Meta(ge=1, le=1_000_000)] = 60
-    """Requests for a mail that one IP address may send to a gateway in an hour. Raise it for a
-    class that shares an address."""
+    """Requests for a mail that one IP address may send to a gateway in an hour. Sign-ups with an
+    invitation code do not count."""
 
     @property
     def is_enabled(self) -> bool:

@@ -23,6 +23,7 @@ class LetterKind(StrEnum):
     CONFIRMED = "confirmed"
     """No mail: a gateway reports that a sign-up has made its user."""
     WELCOME = "welcome"
+    PASSKEY = "passkey"
     RESET = "reset"
     UNKNOWN = "unknown"
     """No mail: a reset for an address without an account, which is only counted."""
@@ -66,6 +67,14 @@ _TEXTS: Final = {
         "{page}/",
         "This address gets your margin calls and price alerts. To change that, open Notifications "
         "on the trading page.",
+    ),
+    LetterKind.PASSKEY: (
+        "A passkey was added at {host}",
+        "A passkey was added to user {user}. It logs in without the password. To see all your "
+        "passkeys, click on your user name on the trading page:",
+        "{page}/",
+        "If that was not you, ask the exchange's operator at once to remove it, and then reset "
+        "your password.",
     ),
     LetterKind.RESET: (
         "Reset your password at {host}",

@@ -52,6 +52,7 @@ _AFTER_RESET: Final = "the password was reset: resume this device if you still h
 _PLAIN: Final = re.compile(r"[\w.-]{0,1024}", re.ASCII)
 _KEY: Final = re.compile("[0-9a-f]{8} [0-9a-f]{64}")
 _COUNTED: Final = {
+    LetterKind.PASSKEY: "new passkeys",
     LetterKind.CONFIRM: "sign-ups",
     LetterKind.REGISTERED: "sign-ups",
     LetterKind.RESET: "password resets",

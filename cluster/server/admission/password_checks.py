@@ -96,6 +96,8 @@ class PasswordChecks:
     run_aside: RunAside
     max_per_name: int = MAX_CHECKS_PER_NAME
     """How many may be under way for one name from one address."""
+    free_per_address: int = 20
+    """Wrong passwords before all checks of an address are delayed. It may have many clients."""
 
     def __post_init__(self) -> None:
         self._key = system.token_bytes(hashlib.blake2b.MAX_KEY_SIZE)
@@ -104,8 +106,7 @@ class PasswordChecks:
         self._running = 0
         # A typing error costs nothing; continued guessing gets 450 attempts an hour.
         self._of_names = Delays[tuple[str, str]](free=3, doublings=4, forget_s=60)
-        # An address may be that of a firm with many sessions.
-        self._of_addresses = Delays[str](free=20, doublings=3, forget_s=5)
+        self._of_addresses = Delays[str](free=self.free_per_address, doublings=3, forget_s=5)
 
     @property
     def under_way(self) -> int:

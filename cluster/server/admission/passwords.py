@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import hashlib
 import hmac
+import unicodedata
 from typing import Final, NamedTuple
 
 from replicated_exchange.cluster.machine import system
@@ -73,8 +74,9 @@ def _without_case(password: str) -> str:
 
 def _scrypt(password: str, salt: bytes, n: int, r: int, p: int) -> bytes:
     maxmem = 2 * _MAX_MEMORY_BYTES  # OpenSSL counts a little more than 128 * n * r
+    composed = unicodedata.normalize("NFC", password)  # keyboards differ in how they send an ö
     return hashlib.scrypt(
-        password.encode(), salt=salt, n=n, r=r, p=p, maxmem=maxmem, dklen=_DIGEST_BYTES
+        composed.encode(), salt=salt, n=n, r=r, p=p, maxmem=maxmem, dklen=_DIGEST_BYTES
     )
 
 
@@ -91,6 +93,14 @@ def hash_password(password: str, *, is_caseless: bool = False) -> PasswordHash:
         raise ValueError("a password consists of printable ASCII characters")
     salt = system.token_bytes(_SALT_BYTES)
     return PasswordHash(_N, _R, _P, salt, _scrypt(password, salt, _N, _R, _P), is_caseless)
+
+
+def hash_user_password(password: str) -> PasswordHash:
+    """The same for a user of the pages, who may type in any script."""
+    if not (1 <= len(password) <= MAX_PASSWORD_LENGTH and password.isprintable()):
+        raise ValueError(f"a password has 1 to {MAX_PASSWORD_LENGTH} printable characters")
+    salt = system.token_bytes(_SALT_BYTES)
+    return PasswordHash(_N, _R, _P, salt, _scrypt(password, salt, _N, _R, _P))
 
 
 NOBODYS_HASH: Final = PasswordHash(

@@ -15,6 +15,7 @@ from typing import Final
 
 from replicated_exchange.cluster.access import Names
 from replicated_exchange.cluster.server.tls import (
+    BACKLOG,
     Listener,
     check_private,
     load_authority,
@@ -57,12 +58,14 @@ def client_listener(
     make: Callable[[Names | None], asyncio.Protocol],
     tls: ListenerTls | None,
     handshake_timeout_s: float,
+    further_handshakes: int = 0,
 ) -> Listener:
     """A port of clients, with TLS or without. Raises TlsError."""
     return Listener(
         port_name,
         make,
         None if tls is None else listener_context(tls),
-        handshakes_max=HANDSHAKES_MAX,
+        handshakes_max=HANDSHAKES_MAX + further_handshakes,
         handshake_timeout_s=handshake_timeout_s,
+        backlog=BACKLOG + further_handshakes,
     )

@@ -12,7 +12,7 @@ import click
 
 from replicated_exchange.cluster.errors import Unreachable
 from replicated_exchange.cluster.machine import system
-from replicated_exchange.cluster.server.admission.passwords import hash_password
+from replicated_exchange.cluster.server.admission.passwords import hash_user_password
 from replicated_exchange.cluster.tools import admin
 from replicated_exchange.exchange.commands.nodes import (
     act,
@@ -158,7 +158,7 @@ def _new_password(is_asked: bool) -> tuple[str, dict[str, str]]:
     """The hash of a password that is typed or drawn, and the values to print."""
     password = read_password() if is_asked else system.token_urlsafe(_PASSWORD_BYTES)
     with reraised(ValueError, click.UsageError):
-        return str(hash_password(password)), {} if is_asked else {"password": password}
+        return str(hash_user_password(password)), {} if is_asked else {"password": password}
 
 
 def _act_with_secrets(config: Config, command: Command, name: str, shown: dict[str, str]) -> None:

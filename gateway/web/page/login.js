@@ -8,6 +8,10 @@ import { Refusal, changeCredentials, messageOf, requestOnce } from "./requests.j
 import { SecondFactorDialog, useEnrolment, useSecondFactor } from "./second-factor.js";
 
 const ICON = new URL("icon.svg", import.meta.url).href;
+/** The page's title is web.app_name, until an instrument is put before it. */
+export const APP_NAME = document.title;
+export const PASSWORD_RULE = "A password has 8 to 128 characters, and must not be easy to guess.";
+const WRONG_PASSWORD = 40110001;
 export const LOGIN_ENDED = "Your login has ended. Log in again.";
 const PROVIDER_ROUTE = "/v1/login/provider";
 const FROM_PROVIDER = new Map([
@@ -21,9 +25,9 @@ if (providerProblem) history.replaceState(null, "", location.pathname + location
 
 /**
  * @param {{title: string, reason: string, logIn: (user: string, password: string, code: string) => Promise<void>,
- *   resume: () => Promise<void>, userLabel?: string, children?: any}} props `reason` says why the form appears
+ *   resume: () => Promise<void>, userLabel?: string, canReset?: boolean, children?: any}} props `reason` says why the form appears
  */
-export function LoginForm({ title, reason, logIn, resume, userLabel = "User", children }) {
+export function LoginForm({ title, reason, logIn, resume, userLabel = "User", canReset = false, children }) {
   const [problem, setProblem] = useState(reason || providerProblem);
   const [{ provider, passkeys }, setOptions] = useState({ provider: /** @type {string | null} */ (null), passkeys: false });
   const [hasPassword, setHasPassword] = useState(false);
@@ -35,11 +39,11 @@ export function LoginForm({ title, reason, logIn, resume, userLabel = "User", ch
     requestOnce("GET", "/v1/login/options").then(setOptions, () => {});
   }, []);
 
-  /** @param {() => Promise<void>} send @param {string} advice for a refused password */
-  const attempt = async (send, advice = "") => {
+  /** @param {() => Promise<void>} send @param {string} refused the text for a wrong password */
+  const attempt = async (send, refused = "") => {
     setWaits(true);
     setProblem("");
-    await send().catch((error) => setProblem(messageOf(error) + (error.status === 401 ? advice : "")));
+    await send().catch((error) => setProblem((error.code === WRONG_PASSWORD && refused) || messageOf(error)));
     setWaits(false);
   };
 
@@ -47,8 +51,11 @@ export function LoginForm({ title, reason, logIn, resume, userLabel = "User", ch
   const submit = (event) => {
     event.preventDefault();
     const form = new FormData(/** @type {HTMLFormElement} */ (event.target));
-    const advice = passkeys ? " If you have a passkey, log in with that." : "";
-    void attempt(() => logIn(String(form.get("user")).trim(), String(form.get("password")), String(form.get("code"))), advice);
+    const remedy = canReset ? "use “Forgot password?” below" : "ask an operator for a new password";
+    const advice = form.get("code") ? "A code works once, and after five wrong ones you must wait."
+      : passkeys ? `If you have a passkey, log in with that, or else ${remedy}` : `Try again, or ${remedy}`;
+    const refused = messageOf(`${canReset ? "Email" : "User name"}, password or code is wrong. ${advice}`);
+    void attempt(() => logIn(String(form.get("user")).trim(), String(form.get("password")), String(form.get("code"))), refused);
   };
 
   /** With a password the passkey is the second factor. @param {MouseEvent} event */
@@ -157,7 +164,7 @@ function PasswordDialog({ user, onClose, onOpen }) {
   return html`
     <${Dialog} title=${`Change the password of ${user}`} button=${waits ? "Sending …" : "Change password"}
       isDisabled=${waits} problem=${problem} onSubmit=${submit} onClose=${onClose}>
-      <p class="muted">A password has 8 to 128 ASCII characters. The change ends your logins in all other browsers.</p>
+      <p class="muted">${PASSWORD_RULE} The change ends your logins in all other browsers.</p>
       <label>Current password <input name="old" type="password" autocomplete="current-password" required /></label>
       <label>New password <input name="new" type="password" autocomplete="new-password" required /></label>
       <label>New password again <input name="again" type="password" autocomplete="new-password" required /></label>

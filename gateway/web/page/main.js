@@ -13,7 +13,7 @@ import { Header } from "./header.js";
 import { IndexStrip, IndexView } from "./indices.js";
 import { KeyList, onKey } from "./keys.js";
 import { Ladder } from "./ladder.js";
-import { PendingLogin } from "./login.js";
+import { APP_NAME, PendingLogin } from "./login.js";
 import { selectFromAddress } from "./market.js";
 import { Markets } from "./markets.js";
 import { Banners, Notices } from "./notices.js";
@@ -39,7 +39,7 @@ function Page() {
   if (user === undefined) return html`<p class="starting">Waiting for the exchange …</p>`;
   return html`
     ${user === null || hasLink ? html`<${Entrance} reason=${reason} />`
-      : user.pending ? html`<${PendingLogin} title="Exchange" user=${user} resume=${resume} logOut=${logOut} />`
+      : user.pending ? html`<${PendingLogin} title=${APP_NAME} user=${user} resume=${resume} logOut=${logOut} />`
       : user.firm ? html`<${FirmDesk} user=${user} />` : html`<${Workspace} />`}
     <${Notices} />
   `;

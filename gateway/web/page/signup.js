@@ -1,7 +1,7 @@
 /** The forms of a person who is not logged in: sign-up, password reset, and the links of their mails. */
 
 import { html, useEffect, useLayoutEffect, useRef, useState } from "./vendor/preact-htm.js";
-import { LoginForm } from "./login.js";
+import { APP_NAME, LoginForm, PASSWORD_RULE } from "./login.js";
 import { notify } from "./notices.js";
 import { ProofField, assertion } from "./proof.js";
 import { Refusal, messageOf, request, requestOnce } from "./requests.js";
@@ -58,7 +58,7 @@ export function Entrance({ reason }) {
   if (form === "signup" && options?.mode !== "off") return html`<${Signup} key=${secret} code=${secret} options=${options} />`;
   const isOn = options !== null && options.mode !== "off";
   return html`
-    <${LoginForm} title="Exchange" reason=${reason} logIn=${logIn} resume=${resume} userLabel=${isOn ? "Email or user" : "User"}>
+    <${LoginForm} title=${APP_NAME} canReset=${isOn} reason=${reason} logIn=${logIn} resume=${resume} userLabel=${isOn ? "Email or user" : "User"}>
       ${isOn && html`
         <p class="other-forms">
           <button type="button" class="quiet" onClick=${() => show("forgotten")}>Forgot password?</button>
@@ -118,13 +118,15 @@ function LoggedIn({ user }) {
 
 /**
  * A form that asks for a mail, and then says where to look.
- * @param {{title: string, path: string, sentText: (email: string) => string, children: any, more?: any}} props
+ * @param {{title: string, path: string, sentText: (email: string) => string, children: any, more?: (typed: Record<string, unknown>) => any}} props
  */
 function MailForm({ title, path, sentText, children, more }) {
   const [sent, setSent] = useState(/** @type {{email: string, linkMinutes: number} | null} */ (null));
+  const typed = useRef(/** @type {Record<string, unknown>} */ ({})); // for "Ask again"
   /** @param {FormData} form */
   const send = async (form) => {
     const fields = Object.fromEntries(form);
+    typed.current = fields;
     setSent({ email: String(fields.email), ...(await requestOnce("POST", path, fields)) });
   };
   return sent ? html`
@@ -136,8 +138,8 @@ function MailForm({ title, path, sentText, children, more }) {
   ` : html`
     <${Form} title=${title} button="Send the link" send=${send}>
       ${children}
-      <label>Email <input name="email" type="email" autocomplete="email" autocapitalize="none" maxlength="254" required /></label>
-      ${more}
+      <label>Email <input name="email" type="email" defaultValue=${typed.current.email} autocomplete="email" autocapitalize="none" maxlength="254" required /></label>
+      ${more?.(typed.current)}
     <//>
   `;
 }
@@ -146,9 +148,10 @@ function MailForm({ title, path, sentText, children, more }) {
 function Signup({ code, options }) {
   const isNeeded = options?.mode === "invitation";
   const domains = options?.mailDomains.length ? ` Use your address at ${options.mailDomains.join(" or ")}.` : "";
-  const invitation = html`
+  /** @param {Record<string, unknown>} typed */
+  const invitation = (typed) => html`
     <label>Invitation or team code${isNeeded ? "" : " (optional)"}
-      <input name="invitation" defaultValue=${code} autocomplete="off" autocapitalize="none" spellcheck=${false} maxlength="64" required=${isNeeded} />
+      <input name="invitation" defaultValue=${typed.invitation ?? code} autocomplete="off" autocapitalize="none" spellcheck=${false} maxlength="64" required=${isNeeded} />
     </label>
   `;
   return html`
@@ -186,7 +189,7 @@ function PasswordFields({ email }) {
     <label>Email <input name="email" autocomplete="username" value=${email} readonly /></label>
     <label>New password <input name="password" type="password" autocomplete="new-password" minlength="8" maxlength="128" required /></label>
     <label>New password again <input name="again" type="password" autocomplete="new-password" required /></label>
-    <p class="muted">A password has 8 to 128 ASCII characters.</p>
+    <p class="muted">${PASSWORD_RULE}</p>
   `;
 }
 

@@ -17,7 +17,9 @@ from msgspec import Meta, Struct
 
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.server.admission.addresses import origin
-from replicated_exchange.cluster.server.admission.passwords import hash_password
+from replicated_exchange.cluster.server.admission.delays import bound
+from replicated_exchange.cluster.server.admission.passwords import hash_user_password
+from replicated_exchange.cluster.server.limited_log import LimitedLog
 from replicated_exchange.gateway.http.authentication import Authentication
 from replicated_exchange.gateway.http.counters import Counters
 from replicated_exchange.gateway.http.endpoint import Call
@@ -36,6 +38,12 @@ the address is registered."""
 _NOTICE_S: Final = 2.0
 _USES_AT_ONCE: Final = 20
 """Of one link, and one more each minute. A use may cost a password hash."""
+_CODES_PER_MINUTE: Final = 600
+"""Of one client. Each is a query to the leader. Nobody can guess a code, and a wrong one sends no
+mail, so requests with a code need no lower limit."""
+_AGAIN_S: Final = 3_600
+
+_of_limits = LimitedLog(system.logger(__name__))
 
 Email = Annotated[str, Meta(max_length=300, examples=["ann@example.com"])]
 Token = Annotated[str, Meta(max_length=1_024, description="The part of the link after `=`.")]
@@ -70,18 +78,26 @@ class Links:
         self._of_clients = RateLimit(
             settings.attempts_per_client / 60, settings.attempts_per_client
         )
+        self._of_invited = RateLimit(_CODES_PER_MINUTE, _CODES_PER_MINUTE)
+        self._may_repeat: dict[tuple[str, str], float] = {}
+        """By client and address: until when one repetition of a counted request is free."""
         self._of_links = RateLimit(1, _USES_AT_ONCE)
         self._hashing = asyncio.Lock()
 
     @asynccontextmanager
-    async def request(self, call: Call, purpose: str) -> AsyncIterator[str]:
+    async def request(
+        self, call: Call, purpose: str, *, has_code: bool = False
+    ) -> AsyncIterator[str]:
         """Admit a request for a mail, and yield its address in small letters. Mail goes to that
         form, so a link proves the address under which it is registered."""
         self._admit(call)
         if (address := bare_address(call.body.email.strip())) is None:
             raise ApiError(Code.INVALID_FIELD, f"email is not valid: {ONE_ADDRESS}")
         client = origin(self._proxy.peer(call.request))
-        self._count(self._of_clients, f"{purpose} {client}", "from your IP address")
+        if has_code:
+            self._count(self._of_invited, client, "from your IP address")
+        else:
+            self._count_stranger(f"{purpose} from {client}", address.lower())
         end_s = system.monotonic() + ANSWER_S
         try:
             yield address.lower()
@@ -120,13 +136,28 @@ class Links:
 
     async def hashed(self, password: str) -> str:
         async with self._hashing:  # a hash occupies a core for 50 ms
-            return str(await asyncio.to_thread(hash_password, password))
+            return str(await asyncio.to_thread(hash_user_password, password))
 
     def _admit(self, call: Call) -> None:
         if not self.settings.is_enabled:
             raise NotServed
         if "Origin" in call.request.headers:
             self._proxy.check_origin(call.request)
+
+    def _count_stranger(self, client: str, address: str) -> None:
+        if system.time() < self._may_repeat.pop((client, address), 0):
+            return
+        try:
+            self._count(self._of_clients, client, "from your IP address")
+        except ApiError:
+            _of_limits.warning(
+                "a %s exceeds signup.attempts_per_client: give a class an invitation code, and set "
+                "web.trusted_proxies behind a proxy",
+                client,
+            )
+            raise
+        self._may_repeat[client, address] = system.time() + _AGAIN_S
+        bound(self._may_repeat)
 
     def _count(self, limit: RateLimit, key: str, which: str) -> None:
         if wait_s := limit.take(key, system.time()).wait_s:

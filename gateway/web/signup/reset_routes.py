@@ -104,7 +104,7 @@ class ResetHandlers:
         """POST /v1/password-reset/confirm."""
         asked: Reset = call.body
         address, user = await self._holder(call)
-        check_new_password("password", asked.password)
+        check_new_password("password", asked.password, user.name, address)
         if user.has_factor and not await self._logins.by_factor(
             call, user, asked.code, asked.passkey
         ):

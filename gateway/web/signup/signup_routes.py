@@ -155,13 +155,14 @@ class SignupHandlers:
 
     async def sign_up(self, call: Call) -> MailRequested:
         """POST /v1/signup. Only the text of the mail depends on whether the address is known."""
-        async with self._links.request(call, _PURPOSE) as address:
+        code = code_digest(call.body.invitation)
+        async with self._links.request(call, _PURPOSE, has_code=bool(code)) as address:
             domains = self._settings.mail_domains
             if domains and address.partition("@")[2] not in domains:
                 detail = f"email must be an address at {' or '.join(domains)}"
                 raise ApiError(Code.INVALID_FIELD, detail)
             name = "C" + "".join(system.chance().choice(_NAME_LETTERS) for _ in range(9))
-            applicant = _Applicant(address, name, code_digest(call.body.invitation).hex())
+            applicant = _Applicant(address, name, code.hex())
             digests, facts = await self._look_up(applicant)
             if facts.of_entry:
                 raise _refusal(facts.of_entry)
@@ -182,7 +183,7 @@ class SignupHandlers:
         """POST /v1/signup/confirm."""
         applicant = _Applicant(*self._links.values_of(call, _PURPOSE))
         password, name, logins = call.body.password, applicant.name.lower(), self._logins
-        check_new_password("password", password)
+        check_new_password("password", password, name, applicant.address)
         digests, facts = await self._look_up(applicant)
         # The command also waits for the events of a copy that another gateway has submitted.
         is_unseen = facts.user == name and logins.directory.users.get(name) is None

@@ -124,6 +124,19 @@ async def test_an_assertion_works_once_in_all_gateways(lab, is_synced):
         assert (await ann.by_passkey())[0] == status
 
 
+async def test_a_user_handle_is_opaque_and_differs_between_exchanges_of_one_host(lab, tmp_path):
+    here = await with_passkey(lab, "twin")
+    first = here.key
+    async with web_lab(tmp_path, SETTINGS) as web:
+        there = await with_passkey(OperationsLab(web, {}), "twin")
+    await here.add(passkey=await here.signed())
+    assert first.rp_id == there.key.rp_id
+    assert len({text_of(b"twin"), *(key.user_handle for key in (first, here.key, there.key))}) == 4
+    assert [(await here.by_passkey(key))[0] for key in (first, here.key)] == [200, 200]
+    first.user_handle = here.key.user_handle
+    assert code_of(await here.by_passkey(first)) == Code.WRONG_PASSKEY
+
+
 async def test_every_refusal_is_the_same_and_delays_nobody(lab):
     bob, plain = await with_passkey(lab, "bob"), await lab.web.add_user("plain")
     refusals = []
