@@ -31,6 +31,8 @@ _AT: Final = "/v1/signups"
 _DAY_S: Final = 86_400
 _CodeId = Annotated[str, Meta(pattern=r"^[0-9a-f]{10}\Z")]
 
+logger = system.logger(__name__)
+
 
 class SignupSite(NamedTuple):
     """`public_url` is that of the trading page. `ask_addresses` asks the post-trade process, and
@@ -119,11 +121,13 @@ class Signups:
         page = await self._page(call)
         if not (digests := {each["user"]: each["digest"] for each in page["customers"]}):
             return _shown(page, {})
+        logger.info("%r reads the addresses of %d customers", call.identity.user.name, len(digests))
         return _shown(page, (await self._ask(key_id=page["key_id"], digests=digests))["addresses"])
 
     async def _search(self, call: Call) -> dict[str, Any]:
         if (address := bare_address(call.body.email.strip())) is None:
             raise ApiError(Code.INVALID_FIELD, f"email is not valid: {ONE_ADDRESS}")
+        logger.info("%r searches for the address of a customer", call.identity.user.name)
         if not (key_id := (await self._facts.ask(catalog.SIGNUPS))["key_id"]):
             return {"total": 0, "customers": []}
         if not (digest := (await self._ask(key_id=key_id, address=address))["digest"]):

@@ -1,49 +1,28 @@
 """Sixty people share one IP address, and their teacher has only the operations page. All limits
-have their defaults. SIGNUP_PICTURES names a folder for screenshots."""
+have their defaults."""
 
 from __future__ import annotations
 
 import asyncio
 import json
-import os
 import ssl
 import unicodedata
-from contextlib import AsyncExitStack, asynccontextmanager
+from contextlib import AsyncExitStack
 
 import aiohttp
 import pytest
+from support.course_lab import AT, ORDER, course, new_code
 from support.embedded import entered
-from support.operations_lab import ADDRESS, PEOPLE, OperationsLab
-from support.signup_lab import PASSWORD, signup_lab
+from support.signup_lab import PASSWORD
+from support.web_lab import web_lab
 
 from replicated_exchange.cluster.server.admission.delays import Delays
-from replicated_exchange.harness.local import wait_for
+from replicated_exchange.exchange.certificates import make_certificates
 from replicated_exchange.harness.software_passkey import SoftwarePasskey
-from replicated_exchange.oms.commands import CommandKind
 
-ORDER = {"symbol": "AAPL", "side": "BUY", "type": "LIMIT", "quantity": 1, "price": "99.00"}
-AT = "/v1/signups"
+pytestmark = pytest.mark.embedded
 
 
-@asynccontextmanager
-async def course(folder, changes=None, **more):
-    async with signup_lab(folder, ADDRESS | (changes or {}), host="localhost", **more) as site:
-        passwords = {
-            name: (await site.web.verb("users", "add", name, "--role", role))["password"]
-            for name, role in PEOPLE.items()
-        }
-        await site.exchange.settle()
-        yield site, OperationsLab(site.web, passwords)
-
-
-async def new_code(desk, uses=70):
-    terms = {"uses": uses, "ranking": True, "note": "May", "reason": "a course"}
-    made = await desk.ask("olga", "POST", f"{AT}/codes", terms)
-    assert made.status == 200, made.body
-    return made.body
-
-
-@pytest.mark.embedded
 async def test_sixty_students_sign_up_and_start_their_bots(tmp_path, monkeypatch):
     is_over, verdicts = Delays.is_over, set()
 
@@ -86,6 +65,7 @@ async def test_sixty_students_sign_up_and_start_their_bots(tmp_path, monkeypatch
         await post("/v1/orders", 201, **ORDER, clientOrderId="first")
         while '"first"' not in await stream.receive_str():
             pass
+        await site.inbox.next_mail(email, "Welcome")
         return email, await load("/v1/ranking")
 
     lab = course(tmp_path, {"signup.mode": '"invitation"'})
@@ -93,8 +73,6 @@ async def test_sixty_students_sign_up_and_start_their_bots(tmp_path, monkeypatch
         made = await new_code(desk)
         async with asyncio.timeout(600), asyncio.TaskGroup() as room:
             students = [room.create_task(student(number)) for number in range(60)]
-        await wait_for(lambda: len(site.inbox.mails) >= 120, "the welcome mails", 60)
-        await asyncio.sleep(11)
         listed = await desk.ask("olga", "GET", f"{AT}/addresses?code_id={made['id']}")
     assert verdicts == {True}, "a login has waited for the typing errors of others"
     rankings = dict(each.result() for each in students)
@@ -106,16 +84,13 @@ async def test_sixty_students_sign_up_and_start_their_bots(tmp_path, monkeypatch
         assert row["user"] not in text.lower()
 
 
-@pytest.mark.embedded
-class TestWithRolesAndTls:
-    @pytest.fixture(scope="class")
-    def lab(self, tmp_path_factory, embedded_loop):
-        changes = {"login.passkeys": "true", "signup.attempts_per_client": "2"}
-        with entered(embedded_loop, course(tmp_path_factory.mktemp("c"), changes, tls=True)) as lab:
-            yield lab
-
-    async def test_sixty_browsers_may_be_in_their_handshakes_at_once(self, lab):
-        address = lab[0].exchange.config.addresses.web[0]
+async def test_sixty_browsers_may_be_in_their_handshakes_at_once(tmp_path):
+    make_certificates(tmp_path / "tls", ["localhost"])
+    files = {"web.tls_certificate": "localhost.pem", "web.tls_key": "localhost.key"}
+    async with web_lab(
+        tmp_path, {key: f'"{tmp_path}/tls/{name}"' for key, name in files.items()}
+    ) as web:
+        address = web.exchange.config.addresses.web[0]
         links = [await asyncio.open_connection(*address) for _ in range(60 * 6)]
         await asyncio.sleep(1)
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
@@ -127,150 +102,107 @@ class TestWithRolesAndTls:
             for _, writer in links:
                 writer.transport.abort()
 
-    async def test_strangers_are_limited_and_the_invited_beside_them_are_not(self, lab):
-        site, desk = lab
-        answers = [await site.post("/v1/signup", email=f"{name}@a.example") for name in "aabbbcc"]
-        assert [each.status for each in answers] == [202] * 4 + [429] * 3
-        assert (await site.post("/v1/signup", email="c@a.example", invitation=" - ")).status == 429
-        await site.customer("c@a.example", invitation=(await new_code(desk))["code"])
 
-    async def test_only_the_staff_reads_addresses_and_the_access_log_has_it(self, lab):
-        site, desk = lab
-        made, email = await new_code(desk), "dora@uni.example"
-        user, login = await site.customer(email, invitation=made["code"])
-        await site.inbox.next_mail(email, "Welcome")
-        path, search = f"{AT}/addresses?code_id={made['id']}", {"email": email.upper()}
-
-        async def shown(name, *request):
-            answer = await desk.ask(name, *request)
-            rows = answer.body.get("customers", ())
-            return answer.status, *((each["user"], each["email"]) for each in rows)
-
-        named, unnamed = (200, (user["user"], email)), (200, (user["user"], None))
-        for request in ("GET", path), ("POST", f"{AT}/search", search):
-            answers = [await shown(name, *request) for name in ("olga", "cleo", "vera")]
-            assert answers == [named, named, (403,)]
-        assert await shown("vera", "GET", path.replace("addresses", "customers")) == unnamed
-        assert await shown("olga", "POST", f"{AT}/search", {"email": "x@uni.example"}) == (200,)
-        assert await shown("olga", "POST", f"{AT}/search", {"email": "dora"}) == (422,)
-        await asyncio.sleep(1)
-        files = site.exchange.config.data_dir.glob("access*/operations*/*")
-        log = "".join(each.read_text() for each in files)
-        lines = [each for each in map(json.loads, log.splitlines()) if each.get("path") == path]
-        assert [each["user"] for each in lines] == ["olga", "cleo", "vera"]
-        assert "dora" not in log.lower()
-        assert made["code"] not in log
-
-        other = {"channel": "MAIL", "address": "private@home.example", "topics": ["FILLS"]}
-        added = await site.web.ask(
-            None, "POST", "/v1/notifications/destinations", other, headers=login
-        )
-        assert added.status == 201, added.body
-        assert await shown("olga", "GET", path) == named
-        await site.exchange.kill("posttrade")
-        assert await shown("olga", "GET", path) == (503,)
-        assert await shown("olga", "GET", path.replace("addresses", "customers")) == unnamed
-        await site.exchange.restart("posttrade")
-
-    async def test_an_address_and_a_password_may_have_an_umlaut(self, lab):
-        site, desk = lab
-        token = await site.token(
-            "jo@xn--mller-kva.example", invitation=(await new_code(desk))["code"]
-        )
-        for password, status in ("12345678", 422), ("Passwört123", 200):
-            done = await site.post("/v1/signup/confirm", token=token, password=password)
-            assert done.status == status
-        typed = unicodedata.normalize("NFD", "Passwört123")
-        assert (
-            await site.post("/v1/login", user="jo@Müller.example", password=typed)
-        ).status == 200
-
-    async def test_a_passkey_has_the_name_of_the_address_which_is_told_of_it(self, lab):
-        site, desk = lab
-        email = "eve@uni.example"
-        _, login = await site.customer(email, invitation=(await new_code(desk))["code"])
-        await site.inbox.next_mail(email, "Welcome")
-        options = (
-            await site.web.ask(None, "POST", "/v1/passkeys/enrolment", {}, headers=login)
-        ).body
-        assert options["user"]["name"] == email
-        body = {"credential": SoftwarePasskey(site.url).create(options)}
-        await site.web.ask(None, "POST", "/v1/passkeys", body, headers=login)
-        await site.inbox.next_mail(email, "A passkey was added")
-
-    async def test_a_code_needs_four_eyes_and_its_revocation_two(self, lab):
-        site, desk = lab
-        await site.web.act((CommandKind.SET_APPROVALS, 2))
-        made, reason = await new_code(desk), {"reason": "agreed"}
-
-        async def admits():
-            asked = await site.post("/v1/signup", email="fay@uni.example", invitation=made["code"])
-            return asked.status == 202
-
-        assert not await admits()
-        change = f"/v1/changes/{made['change']}"
-        assert "--uses 70 --ranking" in str((await desk.ask("otto", "GET", change)).body)
-        answer = await desk.ask("otto", "POST", change, reason | {"isApproved": True})
-        assert await admits(), answer.body
-        for name, status in ("cleo", 403), ("olga", 200):
-            ended = await desk.ask(name, "POST", f"{AT}/revocations", reason | {"id": made["id"]})
-            assert ended.status == status
-        assert not await admits()
+@pytest.fixture(scope="module")
+def lab(tmp_path_factory, embedded_loop):
+    changes = {
+        "login.passkeys": "true",
+        "signup.attempts_per_client": "2",
+        "access_log.enabled": "true",
+    }
+    with entered(embedded_loop, course(tmp_path_factory.mktemp("c"), changes, tls=True)) as lab:
+        yield lab
 
 
-@pytest.mark.embedded(start=None)
-async def test_a_teacher_and_a_student_use_the_pages(tmp_path):
-    from support.browser_lab import expect, log_in, opened, overflowing  # noqa: PLC0415
+async def test_strangers_are_limited_and_the_invited_beside_them_are_not(lab):
+    site, desk = lab
+    answers = [await site.post("/v1/signup", email=f"{name}@a.example") for name in "aabbbcc"]
+    assert [each.status for each in answers] == [202] * 4 + [429] * 3
+    assert (await site.post("/v1/signup", email="c@a.example", invitation=" - ")).status == 429
+    await site.customer("c@a.example", invitation=(await new_code(desk))["code"])
 
-    async def look(page, name):
-        if folder := os.environ.get("SIGNUP_PICTURES"):
-            await page.screenshot(path=f"{folder}/{name}.png")
-        assert await overflowing(page) == []
 
-    lab = course(tmp_path, {"web.app_name": '"Finance 101"', "signup.mode": '"invitation"'})
-    async with lab as (site, desk), opened(f"{desk.url}/#/signups") as page:
-        await page.set_viewport_size({"width": 1280, "height": 640})
-        await log_in(page, "olga", desk.passwords["olga"])
-        await page.get_by_role("button", name="New code").click()
-        await page.get_by_label("Ranking").select_option("yes")
-        for label, text in ("Persons", "70"), ("Note", "course of May"), ("Reason", "a course"):
-            await page.get_by_label(label).fill(text)
-        await look(page, "new-code")
-        await page.keyboard.press("Enter")
-        code = await page.locator(".new-code strong").inner_text()
-        seller = await site.web.add_user("seller")
-        for name, price in ("ann", "99.00"), ("bob", "101.00"), ("cyd", "100.00"):
-            _, login = await site.customer(f"{name}@uni.example", invitation=code)
-            await site.inbox.next_mail(f"{name}@uni.example", "Welcome")
-            order = ORDER | {"price": price, "quantity": 50}
-            await site.web.ask(seller, "POST", "/v1/orders", order | {"side": "SELL_SHORT"})
-            await site.web.ask(None, "POST", "/v1/orders", order, headers=login)
-        await page.get_by_role("button", name="Show addresses").click()
-        rows = page.get_by_role("table", name="Customers").locator("tbody tr")
-        await expect(rows.filter(has_text="ann@uni.example")).to_contain_text("+50.00")
-        await expect(page.get_by_role("cell", name="3 of 70")).to_be_visible()
-        await look(page, "signups")
-        await page.set_viewport_size({"width": 390, "height": 844})
-        await look(page, "signups-phone")
-        await page.get_by_label("Find a mail address").fill("bob@uni.example")
-        await page.keyboard.press("Enter")
-        await expect(rows).to_have_count(1)
-        await page.get_by_role("button", name="Revoke").click()
-        await page.get_by_label("Reason").fill("all are in")
-        await page.keyboard.press("Enter")
-        await expect(page.get_by_text("There is no code.")).to_be_visible()
+async def test_only_the_staff_reads_addresses_and_the_access_log_has_it(lab):
+    site, desk = lab
+    made, email = await new_code(desk), "dora@uni.example"
+    user, login = await site.customer(email, invitation=made["code"])
+    await site.inbox.next_mail(email, "Welcome")
+    path, search = f"{AT}/addresses?code_id={made['id']}", {"email": email.upper()}
 
-        await page.goto(site.url)
-        await page.evaluate("window.isSamePage = true")
-        await expect(page.get_by_role("heading")).to_have_text("Finance 101")
-        await page.get_by_label("Email or user").fill("bob@uni.example")
-        await page.get_by_label("Password", exact=True).fill("a typing error")
-        await page.keyboard.press("Enter")
-        wrong = "Email, password or code is wrong. Try again, or use “Forgot password?” below."
-        await expect(page.locator("form [role=alert]")).to_have_text(wrong)
-        await look(page, "wrong-password")
-        await page.get_by_label("Password", exact=True).fill(PASSWORD)
-        await page.keyboard.press("Enter")
-        await page.get_by_text("Ranking", exact=True).locator("visible=true").click()
-        await expect(page.locator(".summary")).to_contain_text("You are Trader 2, with rank 3 of 3")
-        await look(page, "ranking")
+    async def shown(name, *request):
+        answer = await desk.ask(name, *request)
+        rows = answer.body.get("customers", ())
+        return answer.status, *((each["user"], each["email"]) for each in rows)
+
+    named, unnamed = (200, (user["user"], email)), (200, (user["user"], None))
+    for request in ("GET", path), ("POST", f"{AT}/search", search):
+        answers = [await shown(name, *request) for name in ("olga", "cleo", "vera")]
+        assert answers == [named, named, (403,)]
+    assert await shown("vera", "GET", path.replace("addresses", "customers")) == unnamed
+    assert await shown("olga", "POST", f"{AT}/search", {"email": "x@uni.example"}) == (200,)
+    assert await shown("olga", "POST", f"{AT}/search", {"email": "dora"}) == (422,)
+    await asyncio.sleep(1)
+    files = site.exchange.config.data_dir.glob("access*/operations*/*")
+    log = "".join(each.read_text() for each in files)
+    lines = [each for each in map(json.loads, log.splitlines()) if each.get("path") == path]
+    assert [each["user"] for each in lines] == ["olga", "cleo", "vera"]
+    assert "dora" not in log.lower()
+    assert made["code"] not in log
+
+    other = {"channel": "MAIL", "address": "private@home.example", "topics": ["FILLS"]}
+    added = await site.web.ask(None, "POST", "/v1/notifications/destinations", other, headers=login)
+    assert added.status == 201, added.body
+    assert await shown("olga", "GET", path) == named
+    await site.exchange.kill("posttrade")
+    assert await shown("olga", "GET", path) == (503,)
+    assert await shown("olga", "GET", path.replace("addresses", "customers")) == unnamed
+    await site.exchange.restart("posttrade")
+
+
+async def test_an_address_and_a_password_may_have_an_umlaut(lab):
+    site, desk = lab
+    token = await site.token("jo@xn--mller-kva.example", invitation=(await new_code(desk))["code"])
+    for password, status in ("12345678", 422), ("Passwört123", 200):
+        done = await site.post("/v1/signup/confirm", token=token, password=password)
+        assert done.status == status
+    typed = unicodedata.normalize("NFD", "Passwört123")
+    assert (await site.post("/v1/login", user="jo@Müller.example", password=typed)).status == 200
+
+
+async def test_a_passkey_has_the_name_of_the_address_which_is_told_of_it(lab):
+    site, desk = lab
+    email = "eve@uni.example"
+    _, login = await site.customer(email, invitation=(await new_code(desk))["code"])
+    await site.inbox.next_mail(email, "Welcome")
+    options = (await site.web.ask(None, "POST", "/v1/passkeys/enrolment", {}, headers=login)).body
+    assert options["user"]["name"] == email
+    body = {"credential": SoftwarePasskey(site.url).create(options)}
+    await site.web.ask(None, "POST", "/v1/passkeys", body, headers=login)
+    await site.inbox.next_mail(email, "A passkey was added")
+
+
+@pytest.fixture
+def plain_lab(tmp_path, embedded_loop):
+    """With certificates, two users whom one operator has added would count as one person."""
+    with entered(embedded_loop, course(tmp_path)) as lab:
+        yield lab
+
+
+async def test_a_code_needs_four_eyes_and_its_revocation_two(plain_lab):
+    site, desk = plain_lab
+    await site.web.verb("approvals", "require", "2")
+    made, reason = await new_code(desk), {"reason": "agreed"}
+
+    async def admits():
+        asked = await site.post("/v1/signup", email="fay@uni.example", invitation=made["code"])
+        return asked.status == 202
+
+    assert not await admits()
+    change = f"/v1/changes/{made['change']}"
+    assert "--uses 70 --ranking" in str((await desk.ask("otto", "GET", change)).body)
+    answer = await desk.ask("otto", "POST", change, reason | {"isApproved": True})
+    assert await admits(), answer.body
+    for name, status in ("cleo", 403), ("olga", 200):
+        ended = await desk.ask(name, "POST", f"{AT}/revocations", reason | {"id": made["id"]})
+        assert ended.status == status
+    assert not await admits()
