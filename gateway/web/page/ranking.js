@@ -88,7 +88,7 @@ function cells({ rank, team, result, returnPercent, value, isOwn }) {
 
 /** @param {Standings} standings */
 function summary({ started, ended, own, total, isOfCode }) {
-  if (isOfCode && own) return `You are ${own.team}, with rank ${countText(own.rank)} of ${countText(total)}. Results are without deposits and withdrawals. The others see only this name.`;
+  if (isOfCode && own) return `You are ${own.team}, with rank ${countText(own.rank)} of ${countText(total)}. Results are without deposits and withdrawals. The others do not see your address.`;
   const time = namedTime(ended ?? started ?? "");
   const place = own ? `${own.team} has rank ${countText(own.rank)} of ${countText(total)}. ` : "";
   return `${place}${ended ? `Final as of ${time}.` : `Results since ${time}, without deposits and withdrawals.`}`;
