@@ -62,9 +62,9 @@ def candle_of(trades: PackedTrades) -> Candle | None:
 
 
 def join(one: Candle, other: Candle) -> Candle:
-    """Merge two candles."""
+    """Merge two candles. If their numbers are equal, `one` is the earlier."""
     first = one if one.first_number <= other.first_number else other
-    last = one if one.last_number >= other.last_number else other
+    last = one if one.last_number > other.last_number else other
     return Candle(
         first.first_number,
         last.last_number,

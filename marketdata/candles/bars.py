@@ -23,7 +23,7 @@ from replicated_exchange.marketdata.candles.aggregation import (
     candle_of,
     join_all,
 )
-from replicated_exchange.marketdata.candles.store import CandleStore
+from replicated_exchange.marketdata.candles.store import NOT_IN_DAYS, CandleStore
 from replicated_exchange.marketdata.trades import Trade, packed
 from replicated_exchange.oms.state.corporate_action_adjustments import Adjustment, AdjustmentKind
 
@@ -189,10 +189,13 @@ class _Adjuster:
                 continue
             seconds = store.starts.seconds_of(label_s, interval_s)
             period = bisect_left(self._seconds, seconds.start)
-            if period == bisect_left(self._seconds, seconds.stop):
+            if period == bisect_left(self._seconds, seconds.stop) or not candle.trades:
                 yield period, candle
             elif interval_s != MINUTE_S:
-                yield from self._by_period(MINUTE_S, store.scan(symbol, MINUTE_S, seconds))
+                minutes = store.scan(symbol, MINUTE_S, seconds)
+                if interval_s == DAY_S:
+                    minutes = (each for each in minutes if each[1].last_number != NOT_IN_DAYS)
+                yield from self._by_period(MINUTE_S, minutes)
             else:
                 yield from self._of_trades(store.trades_of((symbol, label_s))) or [(period, candle)]
 

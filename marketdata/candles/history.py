@@ -217,6 +217,7 @@ class TradeHistory:
         if self.damage or self._written >= self._depth.next_sequence_number:
             if system.monotonic() >= self._calendar_due_s:
                 await self._follow_calendar()
+                self.version += 1  # the simulated traders may have stored bars
             return
         first = self._waiting.first_number or self._depth.next_sequence_number
         answer = await self._nodes.dates(first)

@@ -54,6 +54,11 @@ from replicated_exchange.oms.settlement_dates import BUST_DAYS
 NS_PER_MINUTE: Final = 60_000_000_000
 TRADED_DATES_KEPT: Final = BUST_DAYS + 2
 """A bust reaches the current trading day and BUST_DAYS before it, also in the following night."""
+GIVEN: Final = -1
+"""The number of a candle that comes from a file of bars, unless trades precede it. Such a candle
+counts no trades."""
+NOT_IN_DAYS: Final = -(1 << 62)
+"""The number of a given minute that is no part of its daily candle."""
 
 _ZONES: Final = "CREATE TABLE IF NOT EXISTS zones (since_ns INTEGER, first_date INTEGER, zone TEXT)"
 """Only the file of an exchange with a zone has this table. A restore reads it without the nodes."""
@@ -107,6 +112,7 @@ ON CONFLICT (symbol, interval_s, start_s) DO UPDATE SET
     value = value + excluded.value
 """
 """aggregation.join with the stored candle."""
+_ADD_IF_NEW: Final = "INSERT OR IGNORE INTO candles VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)"
 
 Key = tuple[str, int, int]
 """Symbol, interval and start of a candle."""
@@ -221,6 +227,43 @@ class CandleStore:
             raise ValueError("generated historical data can only be added to an empty candle file")
         with self._database:
             self._join(minutes)
+
+    def give_days(self, symbol: str, days: Iterable[tuple[int, Candle]]) -> None:
+        """Store candles from a file, each with a second of its date, unless the date has one."""
+        rows = [(symbol, DAY_S, self.starts.start_of(at, DAY_S), *each) for at, each in days]
+        with self._database as database:
+            database.executemany(_ADD_IF_NEW, rows)
+
+    def give_minutes(
+        self, symbol: str, minutes: Iterable[tuple[int, Candle]], *, in_days: bool
+    ) -> None:
+        """Store candles from a file, the oldest first, in those minutes that have none. Another
+        process may write trades meanwhile."""
+        longer: set[tuple[int, int]] = set()
+        intervals = [e for e in INTERVALS.values() if e > MINUTE_S and (in_days or e < DAY_S)]
+        with self._database as database:
+            database.execute("BEGIN IMMEDIATE")
+            for start_s, candle in minutes:
+                number = NOT_IN_DAYS
+                if in_days:  # the number of the preceding trade keeps it in its place
+                    before, _ = self.candles(symbol, "1m", None, start_s, 1)
+                    number = before[0][1].last_number if before else GIVEN
+                row = (symbol, MINUTE_S, start_s, number, number, *candle[2:])
+                if database.execute(_ADD_IF_NEW, row).rowcount:
+                    longer.update((each, self.starts.start_of(start_s, each)) for each in intervals)
+            for interval_s, start_s in sorted(longer):
+                self._join_minutes(symbol, interval_s, start_s)
+
+    def remove_given(self, symbol: str) -> None:
+        """Remove the history that an instrument has got from a file. Its trades stay."""
+        with self._database as database:
+            database.execute("DELETE FROM candles WHERE symbol = ? AND trades = 0", (symbol,))
+            for interval_s, start_s in database.execute(
+                "SELECT interval_s, start_s FROM candles"
+                " WHERE symbol = ? AND first_number = ? AND interval_s > ?",
+                (symbol, NOT_IN_DAYS, MINUTE_S),
+            ).fetchall():
+                self._join_minutes(symbol, interval_s, start_s)
 
     def fill(self, trades: Trades, breaks: Breaks, gap: tuple[int, int], next_number: int) -> None:
         """Store a gap's trades up to message `next_number`; the rest remains a gap."""
@@ -507,6 +550,8 @@ class CandleStore:
     def _join_minutes(self, symbol: str, interval_s: int, start_s: int) -> None:
         """Rebuild a longer candle from the minutes."""
         stored = self._stored(symbol, MINUTE_S, self.starts.seconds_of(start_s, interval_s))
+        if interval_s == DAY_S:
+            stored = [each for each in stored if each.last_number != NOT_IN_DAYS]
         self._write((symbol, interval_s, start_s), join_all(stored))
 
     def _stored(self, symbol: str, interval_s: int, starts: range) -> list[Candle]:
