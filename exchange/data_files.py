@@ -245,8 +245,8 @@ KINDS: Final = (
         *_SESSIONS,
     ),
     Kind(
-        "the password of the simulated traders",
-        ("gateway-ouch-*/traders.password",),
+        "the password of the simulated traders, and their place in a file of bars",
+        ("gateway-ouch-*/traders.password", "gateway-ouch-*/traders.bars"),
         Format.UNCHECKED,
         *_SESSIONS,
     ),

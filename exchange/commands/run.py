@@ -68,6 +68,12 @@ _supervised_option = click.option("--supervised", type=int, default=None, hidden
     help="Also run `exchange sim traders`: a moving market, with simulated money. For tests only.",
 )
 @click.option(
+    "--bars",
+    multiple=True,
+    metavar="[SYMBOL=]FILE",
+    help="Run --traders that follow this CSV file of candles, one in each minute. Repeatable.",
+)
+@click.option(
     "--restart",
     is_flag=True,
     help="Start a process again when it ends: after 0.1 s, or up to 30 s if it keeps ending.",
@@ -80,6 +86,7 @@ def up(
     detach: bool,
     timeout_s: int,
     traders: bool,
+    bars: tuple[str, ...],
     restart: bool,
     as_json: bool,
     in_background: bool,
@@ -137,12 +144,13 @@ def up(
         check_data_dir(each)
         if is_for_people or detach:
             _check_ports(each)
+    traders, traders_options = traders or bool(bars), tuple(f"--bars={each}" for each in bars)
     if traders:
         _check_traders(config)
     if supervised is None and not in_background:
         _check_time(partitions, may_ask=not as_json)
     if detach:
-        flags = [*["--traders"] * traders, *["--restart"] * restart]
+        flags = [*["--traders"] * traders, *traders_options, *["--restart"] * restart]
         flags += [] if named is None else ["--partition", str(named)]
         event = _start_detached(config, flags, timeout_s)
         if as_json:
@@ -168,6 +176,7 @@ def up(
     make = joint if config.partitions else partial(Supervisor, config)
     supervisor = make(
         has_traders=traders,
+        traders_options=traders_options,
         restarts=restart,
         emit=partial(announcements.as_sentences, config) if is_for_people else emit,
     )

@@ -24,6 +24,7 @@ class PartitionedSupervisor:
         partitions: Sequence[Config],
         *,
         has_traders: bool,
+        traders_options: tuple[str, ...] = (),
         restarts: bool,
         emit: Callable[[Event], None],
         on_stopped: Callable[[int], None],
@@ -35,6 +36,7 @@ class PartitionedSupervisor:
             Supervisor(
                 each,
                 has_traders=has_traders and not each.partition,
+                traders_options=traders_options,
                 restarts=restarts,
                 emit=partial(self._on_event, each),
                 together=self._together,

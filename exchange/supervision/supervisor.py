@@ -133,6 +133,7 @@ class Supervisor:
         config: Config,
         *,
         has_traders: bool = False,
+        traders_options: tuple[str, ...] = (),
         restarts: bool = False,
         emit: Callable[[Event], None] = as_json,
         together: Together | None = None,
@@ -143,7 +144,7 @@ class Supervisor:
         self._emit = emit
         self._was_ready = False
         self._config = config
-        self._has_traders = has_traders
+        self._has_traders, self._traders_options = has_traders, traders_options
         check_here(config.sites)
         self._processes = [each for each in config.processes() if self._is_here(each)]
         self._children: dict[str, asyncio.subprocess.Process] = {}
@@ -451,7 +452,7 @@ class Supervisor:
             await self._stopped_within(LATE_POLL_S if self._was_ready else READY_POLL_S)
         self._was_ready = True
         if self._has_traders:
-            await self._start(TRADERS, traders_line(self._config), None)
+            await self._start(TRADERS, traders_line(self._config, *self._traders_options), None)
             waits.append(TRADERS)
         self._announce(leader, waits, _seconds_since(started_s), await self._unconfirmed(leader))
         await self._compare()

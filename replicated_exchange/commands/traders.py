@@ -10,6 +10,7 @@ import click
 
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.settings import Address
+from replicated_exchange.commands.bars_options import BarFiles, bars_options
 from replicated_exchange.commands.play import symbols_in
 from replicated_exchange.exchange import log, processes
 from replicated_exchange.exchange.commands.nodes import (
@@ -36,6 +37,7 @@ if TYPE_CHECKING:
 
 MOST_SYMBOLS: Final = 200
 _PACES: Final = (0.01, 10.0)
+_BAR_LENGTHS: Final = ("1m", "5m", "15m", "1h", "1d")
 
 logger = system.logger(__name__)
 
@@ -72,6 +74,19 @@ def register(cli: click.Group) -> None:
         callback=_between(*_PACES),
         help="Rate of orders; 1 is that of an actively traded stock.  [default: 1]",
     )
+    @bars_options
+    @click.option(
+        "--from",
+        "start",
+        metavar="DATE[THH:MM]",
+        help="The first of --bars to play; earlier ones become the exchange's history.  "
+        "[default: after half of them, at most 250]",
+    )
+    @click.option(
+        "--bar-length",
+        type=click.Choice(_BAR_LENGTHS),
+        help="The time in which each of --bars is played.  [default: 1m]",
+    )
     @click.option(
         "--seconds",
         type=float,
@@ -102,6 +117,9 @@ def register(cli: click.Group) -> None:
         symbols: list[str],
         scenario: str | None,
         pace: float | None,
+        bars: BarFiles | None,
+        start: str | None,
+        bar_length: str | None,
         seconds: float | None,
         keep_orders: bool,
         add_accounts: bool,
@@ -117,13 +135,17 @@ def register(cli: click.Group) -> None:
         simulated money: use the command only on a test exchange. Run it on the machine of an OUCH
         gateway.
 
+        With --bars the market follows the candles of a file instead, one in each minute, and
+        missing instruments are added. The same command continues where it has stopped.
+
         The traders wait through outages, halts and nights. Ctrl-C cancels their orders and prints
         their counts. Exit 1 if something prevents them from trading.
         """
-        from replicated_exchange.market.live import run, set_up
+        from replicated_exchange.market.live import bar_set_up, run, set_up
         from replicated_exchange.market.live.blotter import CannotTrade
         from replicated_exchange.market.live.driver import Access, Plan
         from replicated_exchange.market.population import REALISTIC_PACE
+        from replicated_exchange.marketdata.candles.aggregation import INTERVALS
         from replicated_exchange.play.entries import Obstacle
         from replicated_exchange.play.members import gateway_tls
 
@@ -133,9 +155,23 @@ def register(cli: click.Group) -> None:
 
         if supervised is not None:
             processes.end_with_parent(supervised)
+        play, choice = bar_set_up.EMBEDDED_PLAY.get(), None
+        if bars is not None:
+            if scenario or pace:
+                raise click.UsageError("--bars sets all prices: leave out --scenario and --pace")
+            series = bars.read(symbols)
+            with reraised(ValueError, click.UsageError):
+                choice = bar_set_up.Choice.of(series, start, INTERVALS[bar_length or "1m"])
+            for sentence in (f"{e.symbol}: {one}" for e in series.values() for one in e.notes):
+                note(sentence)
+        elif start or bar_length:
+            raise click.UsageError("--from and --bar-length describe bars: add --bars FILE")
+        if followed := choice or play:
+            symbols = list(followed.series)
         if len(symbols) > MOST_SYMBOLS:
             raise click.UsageError(
-                f"--symbols names {len(symbols):,} instruments, but the maximum is {MOST_SYMBOLS}"
+                f"--{'bars' if followed else 'symbols'} names {len(symbols):,} instruments, "
+                f"but the maximum is {MOST_SYMBOLS}"
             )
         if running := read_status(config):
             raise Failed(
@@ -150,7 +186,7 @@ def register(cli: click.Group) -> None:
             report({"removed": removed}, done if removed else "the exchange has no traders")
             return
         known = [each.symbol for each in held.instruments]
-        for symbol in symbols:
+        for symbol in () if followed else symbols:
             check_symbol(symbol, known)
         episodes = () if scenario is None else _scenario(config, scenario, symbols, known)
         seed = system.chance().randrange(10**6) if seed is None else seed
@@ -163,11 +199,18 @@ def register(cli: click.Group) -> None:
                     as_json = config.log_format == "json"
                     if system.owns_process():
                         log.set_up(path, config.log_level, to_stderr=False, as_json=as_json)
+                cash = set_up.CASH_FOR_BARS if followed else set_up.CASH
                 password = set_up.patiently(
-                    lambda: set_up.add_traders(config, set_up.held_by(config), add_accounts, note),
+                    lambda: set_up.add_traders(
+                        config, set_up.held_by(config), add_accounts, note, cash
+                    ),
                     deadline_s,
                 )
-                note(f"seed {plan.seed}, pace {plan.pace:g}")
+                if choice is not None:
+                    play = set_up.patiently(
+                        lambda: bar_set_up.prepare(config, choice, note), deadline_s
+                    )
+                note(f"seed {plan.seed}" if play else f"seed {plan.seed}, pace {plan.pace:g}")
                 work = [
                     run.Place(
                         each,
@@ -183,6 +226,7 @@ def register(cli: click.Group) -> None:
                     seconds=seconds,
                     keeps_orders=keep_orders,
                     say=note,
+                    play=play,
                 )
                 facts = system.run(trading, is_busy=True)
         logger.info("stopped: %s", facts)

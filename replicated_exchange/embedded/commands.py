@@ -8,6 +8,7 @@ import json
 import signal
 import types
 from collections.abc import Callable, Generator, Sequence
+from contextvars import ContextVar
 from functools import partial
 from pathlib import Path
 from typing import Any, Final, NamedTuple, TextIO
@@ -60,6 +61,8 @@ class Command:
             name: io.TextIOWrapper(io.BytesIO(text.encode()), "utf-8", write_through=True)
             for name, text in zip(streams.Streams._fields, (stdin, "", ""), strict=True)
         }
+        self.variables: dict[ContextVar[Any], object] = {}
+        """Values that words cannot carry. They are set when the command takes its first turn."""
         self._running = self.host.start(self._run(list(words)))
         self._ending = loop.clients.start(self._end())
 
@@ -86,6 +89,8 @@ class Command:
 
     async def _run(self, words: list[str]) -> int:
         streams.GIVEN.set(streams.Streams(**self._files))
+        for variable, value in self.variables.items():
+            variable.set(value)
         try:
             return await _with_own_contexts(partial(exit_code_of, words))
         except SystemExit as end:

@@ -16,8 +16,9 @@ import warnings
 from collections.abc import Callable, Mapping
 from datetime import UTC, date, datetime, time, timedelta, tzinfo
 from pathlib import Path
-from typing import Any, Final, NamedTuple, Never, Self
+from typing import TYPE_CHECKING, Any, Final, NamedTuple, Never, Self
 
+from replicated_exchange.bars.reading import BarsSource
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.settings import Address
 from replicated_exchange.embedded.clock import PacedClock
@@ -34,6 +35,9 @@ from replicated_exchange.exchange.output import listed
 from replicated_exchange.exchange.pairs import pair_of
 from replicated_exchange.exchange.processes import started_mark_path
 from replicated_exchange.live.trader import Trader
+
+if TYPE_CHECKING:
+    from replicated_exchange.embedded.bars import BarMarket
 
 LONGEST_EXACT: Final = timedelta(minutes=10)
 """`advance` jumps over the start of a longer time, unless simulated traders run."""
@@ -84,6 +88,9 @@ class Exchange:
     and logs afterwards. `spares` adds those of `exchange init --spares`; `provoke` then refuses.
     `partitions` divides the instruments among so many matching engines.
 
+    `bars` are candles that the market follows: a CSV file, a DataFrame, a list of files, or a dict
+    by symbol. They give the instruments and the default of `start`. Earlier bars are history.
+
     Raises ValueError for a wrong argument, and EmbeddedError if a service does not start.
     """
 
@@ -102,9 +109,16 @@ class Exchange:
         spares: bool = False,
         partitions: int | None = None,
         real_pace: bool = False,
+        bars: BarsSource | None = None,
         **unknown: Never,  # a type error, and at run time a sentence with the nearest name
     ) -> None:
+        self._bars = market = None if bars is None else _market_of(bars, instruments, traders)
+        if market and start is None:
+            start = market.usual_start
         _check_arguments(unknown, start, seed, settings, traders)
+        if market and config is None:
+            settings = {"trading_day.time_zone": str(market.zone), **(settings or {})}
+            instruments = market.instruments(instruments, _ns_of(start, market.zone))
         if type(real_pace) is not bool:
             raise ValueError(f"real_pace is {real_pace!r}: give True or False")
         if real_pace and seed is not None:
@@ -146,7 +160,11 @@ class Exchange:
             self._driver.run(self._services.start())
             if positions:
                 self._book(positions)
-            if traders:
+            if market:
+                self._driver.run(market.store_history(self._services))
+                self._driver.run(self._start_traders(""))
+                self._driver.run(market.catch_up(self._services))
+            elif traders:
                 self._driver.run(self._start_traders("" if traders is True else traders))
         except BaseException:
             at_close.close()
@@ -397,7 +415,7 @@ class Exchange:
         end_ns = _ns_of(self.now.astimezone(UTC) + span, self._zone)
         if self._services.loop.paced:
             self._jump(end_ns)
-        elif span > LONGEST_EXACT and (self._market is None or self._market.has_ended):
+        elif span > LONGEST_EXACT and (self._bars or not self._market or self._market.has_ended):
             self.jump_to(self.now.astimezone(UTC) + span - _EXACT_END)
         self._driver.run(self._sleep_until(end_ns))
 
@@ -418,7 +436,10 @@ class Exchange:
 
     def _jump(self, time_ns: int) -> None:
         is_quiet = self._market is None or self._market.has_ended
-        self._driver.run(self._services.jump_to(time_ns, is_quiet=is_quiet))
+        if self._bars and not is_quiet:
+            self._driver.run(self._bars.jump_to(self._services, time_ns))
+        else:
+            self._driver.run(self._services.jump_to(time_ns, is_quiet=is_quiet))
 
     @property
     def _zone(self) -> tzinfo:
@@ -437,6 +458,8 @@ class Exchange:
 
     async def _start_traders(self, options: str) -> None:
         self._market = market = await self._services.start_command(_TRADERS, *shlex.split(options))
+        if self._bars:
+            self._bars.give_to(market)
         mark = started_mark_path(self._config, _TRADERS)
         deadline_s = system.monotonic() + PATIENCE_S
         # Outside of trading hours, they wait for the opening.
@@ -516,6 +539,14 @@ async def _prepare(
     elif start is not None and (paced := services.loop.paced) is not None:
         paced.start_at(_ns_of(start, services.config.trading_day.time_zone))
     return services
+
+
+def _market_of(bars: BarsSource, instruments: Members | None, traders: object) -> BarMarket:
+    from replicated_exchange.embedded.bars import BarMarket  # noqa: PLC0415
+
+    if traders and traders is not True:
+        raise ValueError("bars sets all that the simulated traders do: leave out traders")
+    return BarMarket(bars, instruments)
 
 
 def _own_folder(folder: str | Path | None, at_close: contextlib.ExitStack) -> Path:

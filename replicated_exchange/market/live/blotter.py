@@ -8,11 +8,11 @@ from __future__ import annotations
 
 from collections import Counter
 from dataclasses import dataclass
-from typing import Final
+from typing import Final, Protocol
 
-from replicated_exchange.market.floor import Floor
 from replicated_exchange.market.messages import Cancel, Enter, Report, ReportKind
 from replicated_exchange.matching.types import BUY, TimeInForce
+from replicated_exchange.oms.events import RejectReason
 from replicated_exchange.protocols import ouch50_codes as codes
 from replicated_exchange.protocols import ouch50_messages as ouch
 
@@ -28,9 +28,15 @@ class CannotTrade(Exception):
     """The traders cannot start or continue. The text says what to do."""
 
 
+class Sender(Protocol):
+    """A floor of agents, or a desk that follows bars."""
+
+    def report(self, now_ns: int, report: Report, /) -> None: ...
+
+
 @dataclass(slots=True)
 class _Open:
-    floor: Floor
+    floor: Sender
     order: int
     leaves: int
 
@@ -53,7 +59,7 @@ class Blotter:
         self._sweep = 0
         """The UserRefNum of the Mass Cancel that awaits its answer."""
         self._open: dict[int, _Open] = {}
-        self._numbers: dict[tuple[Floor, int], int] = {}
+        self._numbers: dict[tuple[Sender, int], int] = {}
 
     def logged_in(self, session: str) -> None:
         """`session` is that of SoupBinTCP. Another one has new numbers."""
@@ -67,12 +73,12 @@ class Blotter:
         self.is_ready, self._sweep = False, self._number()
         self.outbox.append(ouch.MassCancel(self._sweep, "", ""))
 
-    def cancel_orders_of(self, floor: Floor) -> None:
+    def cancel_orders_of(self, floor: Sender) -> None:
         """Cancel the orders of agents that have left."""
         numbers = (number for number, each in self._open.items() if each.floor is floor)
         self.outbox += [ouch.CancelOrder(number, codes.ALL_SHARES) for number in numbers]
 
-    def send(self, floor: Floor, request: Enter | Cancel) -> None:
+    def send(self, floor: Sender, request: Enter | Cancel) -> None:
         """Raises CannotTrade."""
         if isinstance(request, Cancel):
             if number := self._numbers.get((floor, request.order)):
@@ -131,15 +137,23 @@ class Blotter:
             kind = ReportKind.REDUCED if is_part else ReportKind.CANCELED
             self._report(now_ns, number, kind, message.quantity)
         elif isinstance(message, ouch.Rejected):
+            is_far = message.reason == codes.RejectReason.FAT_FINGER
+            code = RejectReason.PRICE_OUT_OF_BAND if is_far else 0
             self.rejections[_REASONS.get(message.reason, "other")] += 1
-            self._report(now_ns, number, ReportKind.REJECTED)
+            self._report(now_ns, number, ReportKind.REJECTED, code=code)
 
     def _report(
-        self, now_ns: int, number: int, kind: ReportKind, quantity: int = 0, price: int = 0
+        self,
+        now_ns: int,
+        number: int,
+        kind: ReportKind,
+        quantity: int = 0,
+        price: int = 0,
+        code: int = 0,
     ) -> None:
         found = self._open[number]
         found.leaves -= quantity
-        found.floor.report(now_ns, Report(kind, found.order, quantity, price))
+        found.floor.report(now_ns, Report(kind, found.order, quantity, price, code=code))
         if found.leaves <= 0 or kind in (ReportKind.CANCELED, ReportKind.REJECTED):
             del self._open[number], self._numbers[found.floor, found.order]
             self.unanswered.discard(number)

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import ssl
+from abc import ABC, abstractmethod
 from collections import Counter
 from collections.abc import Callable, Sequence
 from typing import Any, Final, NamedTuple
@@ -32,9 +33,9 @@ USUAL_SYMBOLS: Final = 20
 _CANDIDATES: Final = 5 * USUAL_SYMBOLS
 """They are the active ones among this many at the top of the list."""
 _TURN_S: Final = 0.02
-_LOOK_S: Final = 1.0
+LOOK_S: Final = 1.0
 """Between two looks at the instruments."""
-_SOON_S: Final = 0.1
+SOON_S: Final = 0.1
 _RECONNECT_S: Final = 0.25
 _ANSWER_S: Final = 10.0
 """A session that is not ready this long after its login connects again."""
@@ -59,7 +60,7 @@ class Plan(NamedTuple):
     scenario: Scenario = ()
 
 
-class _Session:
+class Session:
     """The connection of one blotter."""
 
     def __init__(self, username: str, access: Access) -> None:
@@ -112,23 +113,15 @@ class _Session:
         self.flush()
 
 
-class Driver:
-    """Call `run` once. `say` gets a sentence for each change of the instruments that are traded,
-    and `set_state` the halts of the scenario."""
+class Connections(ABC):
+    """The sessions, the prices and the choice of instruments, for agents or for bars."""
 
     def __init__(
-        self,
-        access: Access,
-        plan: Plan,
-        http: aiohttp.ClientSession,
-        say: Callable[[str], None],
-        set_state: Callable[[SetState], None],
+        self, access: Access, plan: Plan, http: aiohttp.ClientSession, say: Callable[[str], None]
     ) -> None:
-        self._plan, self._say, self._set_state = plan, say, set_state
-        self._sessions = {each.account: _Session(each.username, access) for each in SEATS.values()}
+        self._plan, self._say = plan, say
+        self._sessions = {each.account: Session(each.username, access) for each in SEATS.values()}
         self._prices = Prices(access.market_data, http, self._take_tick)
-        self._desks: dict[str, Desk] = {}
-        self._character: Character | None = None
         self._chosen: list[str] | None = None
         self._has_listings = False
         self._look_now = asyncio.Event()
@@ -147,7 +140,7 @@ class Driver:
         """The state, and the counts so far."""
         blotters = [session.blotter for session in self._sessions.values()]
         counts = sum((each.counts for each in blotters), Counter[str]())
-        trading = [symbol for symbol, desk in self._desks.items() if desk.is_trading]
+        trading = self._trading()
         return {
             "seed": self._plan.seed,
             "symbols": self._chosen or [],
@@ -188,6 +181,78 @@ class Driver:
             await asyncio.tasks.sleep(_TURN_S)
         return True
 
+    async def _watch(self) -> None:
+        while True:
+            self._look_now.clear()
+            try:
+                pause_s = await self._look()
+                self._has_listings = True
+            except CLIENT_ERRORS:
+                self._has_listings, pause_s = False, _RECONNECT_S
+            for session in self._sessions.values():
+                session.end_if_stuck()
+            await asyncio.tasks.sleep(SOON_S)
+            await wait_at_most(self._look_now, pause_s - SOON_S)
+
+    async def _look(self) -> float:
+        """Bring the desks into line with the listings. Returns the seconds until the next look."""
+        prices, named, asked_ns = self._prices, self._plan.symbols, system.monotonic_ns()
+        if not named:
+            await prices.read_symbols()
+        found = await prices.listings(named or prices.symbols[:_CANDIDATES])
+        active = [symbol for symbol, listing in found.items() if listing.is_active]
+        chosen = active if named else active[:USUAL_SYMBOLS]
+        if chosen != self._chosen and (named or prices.symbols):
+            self._chosen = chosen
+            self._say(self._choice(chosen))
+        await prices.follow(chosen)
+        return await self._take_listings({symbol: found[symbol] for symbol in chosen}, asked_ns)
+
+    def _choice(self, chosen: list[str]) -> str:
+        listed_count = len(self._prices.symbols)
+        if len(chosen) == USUAL_SYMBOLS < listed_count:
+            return (
+                f"trading the first {len(chosen)} of {listed_count:,} instruments: "
+                f"{listed(chosen)}; --symbols chooses others"
+            )
+        return f"trading {listed(chosen)}" if chosen else "no instrument can be traded at present"
+
+    @abstractmethod
+    async def _trade(self, stop: asyncio.Event) -> None:
+        """Send orders until `stop` is set."""
+
+    @abstractmethod
+    def _trading(self) -> list[str]:
+        """The instruments that are open."""
+
+    @abstractmethod
+    async def _take_listings(self, listings: dict[str, Listing], asked_ns: int) -> float:
+        """The second half of `_look`, for the chosen instruments."""
+
+    def _take_tick(self, symbol: str, tick: Tick) -> None:  # noqa: B027
+        """Called for each tick."""
+
+
+class Driver(Connections):
+    """Call `run` once. `say` gets a sentence for each change of the instruments that are traded,
+    and `set_state` the halts of the scenario."""
+
+    def __init__(
+        self,
+        access: Access,
+        plan: Plan,
+        http: aiohttp.ClientSession,
+        say: Callable[[str], None],
+        set_state: Callable[[SetState], None],
+    ) -> None:
+        super().__init__(access, plan, http, say)
+        self._set_state = set_state
+        self._desks: dict[str, Desk] = {}
+        self._character: Character | None = None
+
+    def _trading(self) -> list[str]:
+        return [symbol for symbol, desk in self._desks.items() if desk.is_trading]
+
     # ---- orders ----
 
     async def _trade(self, stop: asyncio.Event) -> None:
@@ -217,50 +282,17 @@ class Driver:
             if desk.resumed_ns is not None:
                 self._look_now.set()
 
-    async def _watch(self) -> None:
-        while True:
-            self._look_now.clear()
-            try:
-                pause_s = await self._look()
-                self._has_listings = True
-            except CLIENT_ERRORS:
-                self._has_listings, pause_s = False, _RECONNECT_S
-            for session in self._sessions.values():
-                session.end_if_stuck()
-            await asyncio.tasks.sleep(_SOON_S)
-            await wait_at_most(self._look_now, pause_s - _SOON_S)
-
-    async def _look(self) -> float:
-        """Bring the desks into line with the listings. Returns the seconds until the next look."""
-        prices, named, asked_ns = self._prices, self._plan.symbols, system.monotonic_ns()
-        if not named:
-            await prices.read_symbols()
-        found = await prices.listings(named or prices.symbols[:_CANDIDATES])
-        active = [symbol for symbol, listing in found.items() if listing.is_active]
-        chosen = active if named else active[:USUAL_SYMBOLS]
-        if chosen != self._chosen and (named or prices.symbols):
-            self._chosen = chosen
-            self._say(self._choice(chosen))
-        await prices.follow(chosen)
-        if self._close_desks({symbol: found[symbol] for symbol in chosen}, asked_ns):
-            await asyncio.tasks.sleep(_LOOK_S)  # until market data has the adjusted last price
-            return _SOON_S
-        missing = [found[symbol] for symbol in chosen if symbol not in self._desks]
-        with_ticks = [each for each in missing if each.instrument.symbol in prices.ticks]
+    async def _take_listings(self, listings: dict[str, Listing], asked_ns: int) -> float:
+        if self._close_desks(listings, asked_ns):
+            await asyncio.tasks.sleep(LOOK_S)  # until market data has the adjusted last price
+            return SOON_S
+        missing = [each for symbol, each in listings.items() if symbol not in self._desks]
+        with_ticks = [each for each in missing if each.instrument.symbol in self._prices.ticks]
         # The first desks open together, or some would miss the start of the scenario.
         is_due = self._character is not None or with_ticks == missing
         if with_ticks and is_due and not self.waits_for:
             self._open_desks(with_ticks)
-        return _SOON_S if missing and self._character is None else _LOOK_S
-
-    def _choice(self, chosen: list[str]) -> str:
-        listed_count = len(self._prices.symbols)
-        if len(chosen) == USUAL_SYMBOLS < listed_count:
-            return (
-                f"trading the first {len(chosen)} of {listed_count:,} instruments: "
-                f"{listed(chosen)}; --symbols chooses others"
-            )
-        return f"trading {listed(chosen)}" if chosen else "no instrument can be traded at present"
+        return SOON_S if missing and self._character is None else LOOK_S
 
     def _close_desks(self, listings: dict[str, Listing], asked_ns: int) -> bool:
         """Close the desks whose listing has changed or gone. Returns whether there are any."""

@@ -1,4 +1,4 @@
-"""The halts of a scenario, which are commands of an operator."""
+"""The halts of a scenario and the auctions for gaps in bars, which are commands of an operator."""
 
 from __future__ import annotations
 
@@ -13,6 +13,7 @@ from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.output import listed
 from replicated_exchange.market.messages import SetState
 from replicated_exchange.oms.events import TradingState
+from replicated_exchange.oms.queries import catalog
 from replicated_exchange.play.entries import Obstacle
 from replicated_exchange.play.market import Market
 from replicated_exchange.play.requests import Action
@@ -51,6 +52,18 @@ class Halts:
             symbol, state = await self._queue.get()
             if state != TradingState.TRADING or symbol in market.interrupted:
                 await self._set([symbol], TradingState(state))
+
+    async def set_now(self, symbol: str, state: TradingState) -> bool:
+        """Returns whether the state has changed. Under four-eyes approval no call starts, because
+        one operator could not end it."""
+        market = self._market
+        with contextlib.suppress(Obstacle):
+            if (
+                state == TradingState.TRADING
+                or (await market.ask(catalog.PROPOSALS))["approvals"] < 2
+            ):
+                return bool(await market.set_states([symbol], _ACTIONS[state]))
+        return False
 
     async def resume_all(self) -> None:
         """Call it after `run` has been canceled."""

@@ -19,7 +19,9 @@ from replicated_exchange.exchange import log
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.processes import started_mark_path
 from replicated_exchange.exchange.traders_status import NAME, status_path, write_status
-from replicated_exchange.market.live.driver import Access, Driver, Plan
+from replicated_exchange.market.live.bar_desk import Play
+from replicated_exchange.market.live.bar_driver import BarDriver
+from replicated_exchange.market.live.driver import Access, Connections, Driver, Plan
 from replicated_exchange.market.live.halts import Halts
 
 _POLL_S: Final = 0.1
@@ -44,6 +46,7 @@ async def trade(
     seconds: float | None,
     keeps_orders: bool,
     say: Callable[[str], None],
+    play: Play | None = None,
 ) -> dict[str, Any]:
     """Trade until a signal or for `seconds`, and return the facts of --json. Raises CannotTrade."""
     loop, stop = asyncio.get_running_loop(), asyncio.Event()
@@ -59,6 +62,8 @@ async def trade(
     async with aiohttp.ClientSession(connector=tcp_connector()) as http:
         drivers = [
             Driver(each.access, each.plan, http, say, own.put)
+            if play is None
+            else BarDriver(each.access, each.plan, http, say, own, play)
             for each, own in zip(places, halts, strict=True)
         ]
         helping = (*(each.run() for each in halts), _show(config, drivers, say))
@@ -84,10 +89,10 @@ async def trade(
     return facts | {"seconds": round(seconds, 1), "cpu_percent": round(100 * cpu_s / seconds, 1)}
 
 
-async def _run_all(drivers: Sequence[Driver], stop: asyncio.Event, keeps_orders: bool) -> bool:
-    """As Driver.run. If one fails, the others cancel their orders first."""
+async def _run_all(drivers: Sequence[Connections], stop: asyncio.Event, keeps_orders: bool) -> bool:
+    """As Connections.run. If one fails, the others cancel their orders first."""
 
-    async def run(driver: Driver) -> bool:
+    async def run(driver: Connections) -> bool:
         try:
             return await driver.run(stop, keeps_orders=keeps_orders)
         finally:
@@ -99,8 +104,8 @@ async def _run_all(drivers: Sequence[Driver], stop: asyncio.Event, keeps_orders:
     return any(results)
 
 
-def _facts(drivers: Sequence[Driver]) -> dict[str, Any]:
-    """As Driver.facts. The traders wait only while no partition trades."""
+def _facts(drivers: Sequence[Connections]) -> dict[str, Any]:
+    """As Connections.facts. The traders wait only while no partition trades."""
     parts = [each.facts() for each in drivers]
     facts = parts[0]
     for part in parts[1:]:
@@ -111,7 +116,7 @@ def _facts(drivers: Sequence[Driver]) -> dict[str, Any]:
     return facts
 
 
-async def _show(config: Config, drivers: Sequence[Driver], say: Callable[[str], None]) -> None:
+async def _show(config: Config, drivers: Sequence[Connections], say: Callable[[str], None]) -> None:
     """Write the status and the mark of the start, and report lasting waits and their ends."""
     has_started, waits_for, reported, since_s = False, "", "", 0.0
     while True:

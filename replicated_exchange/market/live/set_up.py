@@ -57,6 +57,10 @@ from replicated_exchange.oms.state.users import web_session
 
 CASH: Final = 100_000_000 * 10_000
 """Of each account, in 1/10,000."""
+CASH_FOR_BARS: Final = 100 * CASH
+"""Real volumes cost far more fees, and users can sell far more to the maker."""
+POSITION_FILE: Final = "traders.bars"
+"""Beside the password: the bar that the traders have reached."""
 SHARES: Final = 1_000_000
 _STOCKED_MAX: Final = 200
 """The instruments of which the accounts get SHARES: the first of the exchange's list."""
@@ -133,7 +137,11 @@ def name_problem(config: Config, held: ReplicatedConfiguration) -> str:
 
 
 def add_traders(
-    config: Config, held: ReplicatedConfiguration, is_confirmed: bool, say: Callable[[str], None]
+    config: Config,
+    held: ReplicatedConfiguration,
+    is_confirmed: bool,
+    say: Callable[[str], None],
+    cash: int = CASH,
 ) -> str:
     """Add what the exchange and its local gateways lack, and return the password. Raises
     CannotTrade, and ExitWith if a change waits for a second operator."""
@@ -147,11 +155,11 @@ def add_traders(
         if not is_confirmed:
             _refuse_if_guarded(config)
         rows = tuple((name, name, LARGEST_QUANTITY, LARGEST_VALUE) for name in accounts)
-        funds = tuple((name, int(AccountType.HOUSE), CASH) for name in accounts)
+        funds = tuple((name, int(AccountType.HOUSE), cash) for name in accounts)
         add = AddReferenceData(CommandKind.ADD_REFERENCE_DATA, (), rows, (*sessions,))
         waiting = proposals_in(act(config, (*add, funds)))
         if accounts and not waiting:
-            say(f"added the house accounts {listed(accounts)}, each with {format_cents(CASH)}")
+            say(f"added the house accounts {listed(accounts)}, each with {format_cents(cash)}")
             if config.has_store and config.risk.enabled:
                 waiting += _give_shares(config, held, accounts, say)
     if config.tls.roles:
@@ -243,6 +251,7 @@ def remove_traders(config: Config, held: ReplicatedConfiguration) -> list[str]:
         folder = partition.data_dir / gateway.name
         with writing_to(folder / PASSWORD_FILE):
             (folder / PASSWORD_FILE).unlink(missing_ok=True)
+            (folder / POSITION_FILE).unlink(missing_ok=True)
         with contextlib.suppress(Refused, *CONNECT_ERRORS):  # the nodes refuse the users anyway
             system.run(reload_gateway(folder, only_removes=True))
     return names

@@ -1,0 +1,78 @@
+"""The invented prices within one bar of a running exchange. Pure."""
+
+from __future__ import annotations
+
+from itertools import accumulate, pairwise
+from math import sqrt
+from random import Random
+from typing import Final
+
+from replicated_exchange.bars.series import Bar
+from replicated_exchange.bars.shape import turning_points
+from replicated_exchange.market.messages import SECOND_NS
+from replicated_exchange.oms.price import HIGHEST_PRICE
+
+_STEPS_MAX: Final = 4_680
+"""One in five seconds of a trading day. A shorter bar has at most one a second."""
+_CLOSE_EARLY_NS: Final = 3 * SECOND_NS
+"""The close still falls into its candle if an election delays it."""
+_NOISE: Final = 0.5
+"""The standard deviation over a whole bar, as a share of its range."""
+_STRIDE: Final = 0.002
+_LATEST_TURN: Final = 0.9
+"""Both extremes come before the call of a closing auction."""
+
+
+def on_tick(price: float, tick: int) -> int:
+    """The nearest valid price."""
+    return min(max(round(price / tick), 1), HIGHEST_PRICE // tick) * tick
+
+
+class BarPath:
+    """`prices` are evenly spaced in time, and stay within the bar's range. `turns` are the places
+    of the open, both extremes and the close among them."""
+
+    def __init__(self, bar: Bar, seed: str) -> None:
+        self.bar = bar
+        length_ns = bar.end_ns - bar.start_ns
+        self._span_ns = length_ns - min(_CLOSE_EARLY_NS, length_ns // 2)
+        self.last = last = min(max(self._span_ns // SECOND_NS, 3), _STEPS_MAX)
+        random, points = Random(seed), turning_points(bar)
+        width = bar.high - bar.low
+        legs = [(abs(b - a) + width / 4 + 1) * random.uniform(0.5, 2) for a, b in pairwise(points)]
+        one, two, _ = (each * _LATEST_TURN * (last - 3) for each in accumulate(legs))
+        self.turns = (0, 1 + int(one / sum(legs)), 2 + int(two / sum(legs)), last)
+        self.prices = [bar.open]
+        for (first, start), (end, goal) in pairwise(zip(self.turns, points, strict=True)):
+            steps = (random.gauss(0, _NOISE * width / sqrt(last)) for _ in range(first, end))
+            *walk, total = accumulate(steps)
+            for step, noise in enumerate(walk, 1):
+                price = round(start + noise + (goal - start - total) * step / (end - first))
+                mirrored = abs((price - bar.low) % (2 * width or 1) - width)
+                self.prices.append(bar.high - mirrored)
+            self.prices.append(goal)
+
+    def time_of(self, place: int) -> int:
+        return self.bar.start_ns - (-place * self._span_ns // self.last)
+
+    def place_at(self, time_ns: int) -> int:
+        """The last place that is due; negative before the bar."""
+        return min((time_ns - self.bar.start_ns) * self.last // self._span_ns, self.last)
+
+    def next_place(self, done: int, due: int, *, has_strides: bool) -> int:
+        """The place at which a market goes on that has fallen behind. It leaves out no turn. With
+        strides it also trades on the way there, so that stop orders get prices near their own."""
+        goal = min(due, *(each for each in self.turns if each > done))
+        if has_strides and done >= 0:
+            start = self.prices[done]
+            sign = 1 if self.prices[goal] > start else -1
+            for place in range(done + 1, goal):
+                if sign * (self.prices[place] - start) >= _STRIDE * start:
+                    return place
+        return goal
+
+    def volume_by(self, place: int, lot: int) -> int:
+        """The shares that have traded after a place. It keeps a lot for each later turn."""
+        lots = round(self.bar.volume / lot) or self.last + 1
+        turns = sum(each <= place for each in self.turns)
+        return (turns + max(lots - len(self.turns), 0) * (place + 1) // (self.last + 1)) * lot
