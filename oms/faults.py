@@ -1,4 +1,4 @@
-"""The faults that an operator can make a FIX session meet on a test exchange.
+"""The faults that an operator can make a FIX or web session meet on a test exchange.
 
 The state machine keeps none of them. It checks a Provoke and passes it to the session's gateway,
 which decides whether this is a test exchange. See docs/reference/test-exchange.md.
@@ -29,6 +29,13 @@ TEXT_MAX: Final = 200
 USUAL_CODE: Final = -1
 REQUESTS: Final = {"order": "DE", "cancel": "FK", "replace": "G"}
 """The subjects of a rejection, with their MsgTypes."""
+WEB_REJECTIONS: Final = {
+    403: ("", 3),
+    422: ("", USUAL_CODE),
+    429: ("business", 8),
+    503: ("business", 4),
+}
+"""The log has a rejection in the terms of FIX. These are the variant and code of an HTTP status."""
 
 
 class FaultName(StrEnum):
@@ -97,6 +104,10 @@ _FORMS: Final[dict[str, _Form]] = {
     FaultName.TEST_REQUEST: _Form(),
     FaultName.CLEAR: _Form(),
 }
+_OF_THE_WEB: Final = (
+    *(FaultName.FILL, FaultName.CANCEL, FaultName.REJECT),
+    *(FaultName.DELAY, FaultName.DISCONNECT, FaultName.CLEAR),
+)
 
 
 def fault_problem(fault: Fault) -> str:
@@ -114,6 +125,23 @@ def fault_problem(fault: Fault) -> str:
     for option, text in (("--text", fault.text), ("--order", fault.subject)):
         if len(text) > TEXT_MAX or not (text.isascii() and text.isprintable()):
             return f"{option} takes at most {TEXT_MAX} printable ASCII characters"
+    return ""
+
+
+def web_status(fault: Fault) -> int:
+    """The HTTP status of a rejection; 0 if it has none."""
+    terms = fault.variant, fault.amount
+    return next((status for status, each in WEB_REJECTIONS.items() if each == terms), 0)
+
+
+def web_problem(fault: Fault) -> str:
+    """Why a web account cannot meet a valid fault; "" if it can."""
+    if fault.name not in _OF_THE_WEB:
+        return f"only a FIX session can meet {fault.name}: an account has {', '.join(_OF_THE_WEB)}"
+    if fault.name == FaultName.REJECT and not web_status(fault):
+        return "--code, --business and --session-level are for FIX: give an account --status"
+    if fault.name == FaultName.DISCONNECT and fault.variant and fault.subject:
+        return "an account loses its answer without a word: give --logout or --after-order"
     return ""
 
 

@@ -472,6 +472,12 @@ class WebSocketReader:
             self._closing = asyncio.create_task(closing)
             asyncio.get_running_loop().call_later(_LINGER_S, _abort, transport)
 
+    def drop(self) -> None:
+        """End the connection without a close frame."""
+        if (transport := self._transport) is not None:
+            self._stop_writing()
+            transport.abort()
+
     async def end(self) -> None:
         """Release everything, after the connection has ended or close() was called."""
         self._stop_writing()

@@ -1,10 +1,11 @@
-"""provoke: make one FIX session of a test exchange meet a fault."""
+"""provoke: make one FIX session or web account of a test exchange meet a fault."""
 
 from __future__ import annotations
 
 import asyncio
+import contextlib
 from collections.abc import Callable
-from typing import Any, Final, TypeAlias
+from typing import Any, Final, NamedTuple, TypeAlias
 
 import click
 
@@ -21,7 +22,7 @@ from replicated_exchange.exchange.commands.options import (
 from replicated_exchange.exchange.commands.parameters import selection_argument
 from replicated_exchange.exchange.config.errors import several
 from replicated_exchange.exchange.config.file import Config
-from replicated_exchange.exchange.config.process_table import FIX
+from replicated_exchange.exchange.config.process_table import FIX, WEB
 from replicated_exchange.exchange.http_client import CONNECT_ERRORS, get_json
 from replicated_exchange.exchange.node_queries import configuration
 from replicated_exchange.exchange.output import Table, joined, report, say
@@ -35,12 +36,15 @@ from replicated_exchange.oms.faults import (
     REQUESTS,
     SILENCE_MAX_S,
     USUAL_CODE,
+    WEB_REJECTIONS,
     Fault,
     FaultName,
     fault_problem,
+    web_problem,
 )
 from replicated_exchange.oms.queries import catalog
 from replicated_exchange.oms.state.reference_data import HIGHEST_QUANTITY
+from replicated_exchange.oms.state.users import web_session
 from replicated_exchange.protocols.fix_dictionary import FIX50SP2
 
 Row: TypeAlias = dict[str, Any]
@@ -49,15 +53,21 @@ _ANSWER_S: Final = 10.0
 _POLL_S: Final = 0.02
 _IN_TEXT: Final = ("session", "name")
 """Keys of --json that the column `fault` of the table includes."""
+_WEB: Final = web_session("")
+_STATES: Final = ("done", "refused", "cleared", "submitted", "pending")
+"""If web gateways differ about a fault, the first of these counts."""
 _NOT_FOR_TESTS: Final = (
     "this is not a test exchange, so it produces no faults. If it is not used for real trading, "
-    "set test_exchange = true under [fix] in exchange.toml and restart the FIX gateways"
+    "set test_exchange = true under [fix] in exchange.toml and restart the FIX and web gateways"
 )
 
 _session = click.argument("session")
-_text = click.option("--text", default="", help="Text(58).")
+_text = click.option("--text", default="", help="Text(58), or the message for an account.")
 _order = click.option(
-    "--order", metavar="CLORDID", default="", help="The order.  [default: the newest open one]"
+    "--order",
+    metavar="CLORDID",
+    default="",
+    help="The client order ID.  [default: the newest open one]",
 )
 
 
@@ -68,7 +78,10 @@ def _count(what: str) -> Callable[[Function], Function]:
 
 @cli.group("sim provoke", epilog="Example: exchange sim provoke fill CLIENT1 --quantity 40")
 def provoke() -> None:
-    """Inject a fault into a FIX session of a test exchange.
+    """Inject a fault into a FIX session or web account of a test exchange.
+
+    SESSION is the CompID of a FIX session, or an account that trades over REST and WebSocket. An
+    account can meet fill, cancel, reject, delay and disconnect.
 
     The exchange needs test_exchange = true under [fix]. A fault takes effect at once, or waits for
     the session's next requests or reports. The command returns when the gateway has it.
@@ -94,6 +107,11 @@ def provoke() -> None:
     help="OrdRejReason(103), CxlRejReason(102), BusinessRejectReason(380) or "
     "SessionRejectReason(373).  [default: other]",
 )
+@click.option(
+    "--status",
+    type=click.Choice([*map(str, WEB_REJECTIONS)]),
+    help="The HTTP status for an account.  [default: 422]",
+)
 @_text
 @_count("Requests to reject.")
 def reject(
@@ -103,6 +121,7 @@ def reject(
     business: bool,
     session_level: bool,
     code: int | None,
+    status: str | None,
     text: str,
     count: int,
 ) -> None:
@@ -116,6 +135,13 @@ def reject(
     if code is not None and code not in codes:
         raise click.UsageError(f"--code {code}: {FIX50SP2.field_name(tag)} has {joined(codes)}")
     amount = USUAL_CODE if code is None else code
+    if status is not None:
+        if variant or code is not None or not _find(config, session).is_web:
+            raise click.UsageError(
+                "--status is for an account, and --code, --business and --session-level are for a "
+                "FIX session: give only one kind"
+            )
+        variant, amount = WEB_REJECTIONS[int(status)]
     _provoke(config, session, Fault(FaultName.REJECT, variant, count, amount, of, text))
 
 
@@ -151,11 +177,11 @@ def resend_request(config: Config, session: str, received: bool, count: int) -> 
 
 @acting_verb(provoke, "disconnect", "exchange sim provoke disconnect CLIENT1 --after-order")
 @_session
-@click.option("--logout", is_flag=True, help="Send a Logout first.")
+@click.option("--logout", is_flag=True, help="Send a Logout or a close frame first.")
 @click.option("--after-order", is_flag=True, help="Wait for the next order, and do not answer it.")
 @_text
 def disconnect(config: Config, session: str, logout: bool, after_order: bool, text: str) -> None:
-    """Close the connection."""
+    """Close the connection, or the streams of an account."""
     if text and not logout:
         raise click.UsageError("--text needs --logout")
     variant, subject = "logout" * logout, "order" * after_order
@@ -238,22 +264,50 @@ def clear(config: Config, session: str) -> None:
 @selection_argument("session", required=False)
 def list_faults(config: Config, session: str | None) -> None:
     """Show the pending faults, and the last 20 of each session that have ended."""
-    sessions = system.run(_faults(config, session))
+    if session is None:
+        sessions = system.run(_fix_faults(config, None))
+        with contextlib.suppress(Unreachable, Failed):  # FIX can be tested without a web gateway
+            sessions |= system.run(_web_faults(config))
+    else:
+        target = _find(config, session)
+        sessions = {target.session: target.rows}
     rows = [{"session": name, **row} for name, faults in sessions.items() for row in faults]
     rows.sort(key=lambda row: row["number"])
     shown = [{key: value for key, value in row.items() if key not in _IN_TEXT} for row in rows]
     report(rows, Table("faults", shown))
 
 
+class _Target(NamedTuple):
+    """A session, and the faults that it has so far."""
+
+    session: str
+    is_web: bool
+    rows: list[Row]
+
+
+def _find(config: Config, name: str) -> _Target:
+    """The FIX session with this name, or else the web session of this account. Raises ExitWith,
+    UsageError and Unreachable."""
+    try:
+        return _Target(name, False, system.run(_fix_faults(config, name))[name])
+    except (click.UsageError, Unreachable):
+        for session in dict.fromkeys((web_session(name), web_session(name.removeprefix(_WEB)))):
+            if ask_one(config.of_partition(HOME), catalog.SESSION, session):
+                return _Target(session, True, system.run(_web_faults(config)).get(session, []))
+        raise
+
+
 def _provoke(config: Config, session: str, fault: Fault) -> None:
     if problem := fault_problem(fault):
         raise click.UsageError(problem)
-    earlier = system.run(_faults(config, session))[session]
+    session = (target := _find(config, session)).session
+    if target.is_web and (problem := web_problem(fault)):
+        raise click.UsageError(problem)
     if fault.name == FaultName.FILL:
         _add_counterparty(config.of_partition(HOME))
     command = Provoke(CommandKind.PROVOKE, session, *fault)
     act_or_fail(config, command, only=_partition_for(config, session, fault))
-    row = system.run(_taken(config, session, fault, {row["number"] for row in earlier}))
+    row = system.run(_taken(config, target, fault))
     if row["state"] == "refused":
         raise Failed(row["result"])
     report({"session": session, **row}, f"{row['fault']}: {row['result'] or row['state']}")
@@ -291,11 +345,13 @@ def _add_counterparty(config: Config) -> None:
     say(f"added the house account {COUNTERPARTY.account}, which takes the other side of fills")
 
 
-async def _taken(config: Config, session: str, fault: Fault, earlier: set[int]) -> Row:
+async def _taken(config: Config, target: _Target, fault: Fault) -> Row:
     """The gateway's row of a fault, once it waits for the client or has ended."""
+    session, earlier = target.session, {row["number"] for row in target.rows}
     deadline_s = system.monotonic() + _ANSWER_S
     while system.monotonic() < deadline_s:
-        rows = (await _faults(config, session))[session]
+        asked = _web_faults(config) if target.is_web else _fix_faults(config, session)
+        rows = (await asked).get(session, [])
         new = (row for row in rows if row["number"] not in earlier and row["name"] == fault.name)
         if (row := next(new, None)) is not None and row["state"] != "submitted":
             return row
@@ -306,7 +362,33 @@ async def _taken(config: Config, session: str, fault: Fault, earlier: set[int]) 
     )
 
 
-async def _faults(config: Config, session: str | None) -> dict[str, list[Row]]:
+async def _web_faults(config: Config) -> dict[str, list[Row]]:
+    """The faults of all web sessions. Raises ExitWith and Unreachable."""
+    gateways = config.of_partition(HOME).processes(WEB)
+    asked = (get_json(each.http, "/faults") for each in gateways)
+    answers = await asyncio.gather(*asked, return_exceptions=True)
+    copies: dict[tuple[int, str], dict[str, Row]] = {}
+    if all(isinstance(each, CONNECT_ERRORS) for each in answers):
+        raise Unreachable("no web gateway answers at addresses.web_http: is the exchange up?")
+    for gateway, answer in zip(gateways, answers, strict=True):
+        if isinstance(answer, CONNECT_ERRORS):
+            continue
+        if answer is None or isinstance(answer, BaseException):
+            raise answer or Failed(_NOT_FOR_TESTS)
+        for session, rows in answer.items():
+            for row in rows:
+                copies.setdefault((row["number"], session), {})[gateway.name] = row
+    found: dict[str, list[Row]] = {}
+    for (_, session), by_name in sorted(copies.items()):
+        row = min(by_name.values(), key=lambda each: (_STATES.index(each["state"]), each["left"]))
+        waiting = [name for name, each in by_name.items() if each["state"] == "pending"]
+        if waiting and row["state"] in ("done", "refused"):
+            row["result"] += f"; still pending at {joined(waiting)}"
+        found.setdefault(session, []).append(row)
+    return found
+
+
+async def _fix_faults(config: Config, session: str | None) -> dict[str, list[Row]]:
     """The faults of one FIX session, or of all. The running gateways decide whether this is a test
     exchange, not the file. Raises ExitWith, UsageError and Unreachable."""
     places = config.all_partitions()
@@ -332,5 +414,8 @@ async def _faults(config: Config, session: str | None) -> dict[str, list[Row]]:
         raise Failed(_NOT_FOR_TESTS)
     if session is not None and not meant:
         known = several(sorted(rows), most=9)
-        raise click.UsageError(f"{session!r} is not a FIX session that trades; there are {known}")
+        raise click.UsageError(
+            f"{session!r} is not a FIX session that trades, nor an account with a user: name one "
+            f"of {known}, or give the account a user with `exchange users add`"
+        )
     return {name: row["faults"] for name, row in meant.items()}

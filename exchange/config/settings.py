@@ -416,6 +416,8 @@ def web_gateway_settings(config: Config, number: int) -> WebGatewaySettings:
         token_key=config.data_dir / WEB_LOGINS_KEY,
         factor_key=config.data_dir / WEB_FACTORS_KEY,
         others={each.name: each.http for each in config.processes(kinds.WEB) if each != process},
+        earlier=tuple(each.http for each in config.processes(kinds.WEB)[: number - 1]),
+        test_exchange=config.fix.test_exchange,
         login=config.login,
         signup=config.signup,
         access_log=config.access_log,

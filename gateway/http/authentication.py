@@ -76,6 +76,9 @@ class Stream(Protocol):
     def close(self, code: int, reason: str) -> None:
         """End the connection."""
 
+    def drop(self) -> None:
+        """End it as a broken network does."""
+
 
 class Authentication:
     """Checks credentials against the users of the exchange. While the directory may be out of date,
@@ -253,6 +256,10 @@ class Authentication:
         """Close the streams of all users."""
         for stream in self._open_streams():
             stream.close(code, reason)
+
+    def streams_of(self, account: str) -> list[Stream]:
+        """The open streams of an account's users."""
+        return [each for each in self._open_streams() if each.identity.user.account == account]
 
     def _close_ended(self, users: list[User]) -> None:
         for user in users:

@@ -11,8 +11,8 @@ from __future__ import annotations
 import asyncio
 import itertools
 from collections import deque
-from collections.abc import Callable, Iterator
-from typing import Final
+from collections.abc import Awaitable, Callable, Iterator
+from typing import Final, TypeAlias
 from weakref import WeakKeyDictionary
 
 from replicated_exchange.cluster.client import ClientRefused, ClusterClient, EventBatch, QueueFull
@@ -47,6 +47,11 @@ _WAITING_MAX: Final = 1_000
 """Requests of one account that may wait in the state machine. Cancels have as much room again."""
 _CANCEL: Final = int(CommandKind.CANCEL_ORDER_BY_ID)
 _CANCELS: Final = _CANCEL, int(CommandKind.CANCEL_ORDERS)
+
+Submit: TypeAlias = Callable[[Command], int]
+MeetFaults: TypeAlias = Callable[
+    [Command, str, Callable[[], Awaitable[bool]]], Awaitable[Submit | None]
+]
 
 _names: Final = WeakKeyDictionary[system.System, tuple[str, Iterator[int]]]()
 """The prefix and the numbers of each gateway in this process."""
@@ -145,6 +150,9 @@ class WebOrderEntry:
         """Called with each event of a kind that changes no order, in its turn."""
         self.on_changes: list[Callable[[list[Change]], None]] = []
         """Called with the changes of each batch."""
+        self.meet_faults: MeetFaults | None = None
+        """On a test exchange, it gets a client's command, its name, and a test for a copy. It may
+        wait, raise ApiError, or return the `submit` for `send`."""
         self._loop = asyncio.get_running_loop()
         self.cluster.trace.after_reports = self._loop.call_soon  # behind the waiting handlers
         self._request_s = 0.0
@@ -311,7 +319,7 @@ class WebOrderEntry:
         """The requests of a session that have no answer yet, the newest first."""
         return (each for each in reversed(self._requests.values()) if each.key[0] == session)
 
-    def send(self, command: Command, name: str) -> Request:
+    def send(self, command: Command, name: str, submit: Submit | None = None) -> Request:
         """Put a command of a web session into the log. No request of this name may be under way.
         Raises NotSent."""
         key = (command[1], name)
@@ -324,7 +332,7 @@ class WebOrderEntry:
         if len(waiting) >= _WAITING_MAX:
             raise NotSent(_QUEUED)
         try:
-            number = self.cluster.submit(command)
+            number = self.cluster.submit(command) if submit is None else submit(command)
         except (QueueFull, ClientRefused) as error:
             raise NotSent from error
         request = self._requests[key] = Request(command, key, number)

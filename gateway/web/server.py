@@ -57,6 +57,7 @@ from replicated_exchange.gateway.web.alpaca.positions import PositionHandlers
 from replicated_exchange.gateway.web.alpaca.streams import DataStream, TradeUpdates
 from replicated_exchange.gateway.web.alpaca.ticks import TickHandlers
 from replicated_exchange.gateway.web.alpaca.watchlists import WatchlistHandlers
+from replicated_exchange.gateway.web.faults import WebFaults
 from replicated_exchange.gateway.web.instruments import Instruments
 from replicated_exchange.gateway.web.journal import Journal
 from replicated_exchange.gateway.web.lookup import Lookup
@@ -193,7 +194,10 @@ class WebGateway(GatewayProcess[WebGatewaySettings]):
             files = () if self._listener is None else self._key_files
             return web.json_response(key_check.fingerprints(*files))
 
-        return {key_check.PATH: keys}
+        async def faults(request: web.Request) -> web.Response:
+            return web.json_response(self._site.faults and self._site.faults.facts())
+
+        return {key_check.PATH: keys, "/faults": faults}
 
     async def close(self) -> None:
         """End all connections, and write the journal."""
@@ -258,10 +262,13 @@ class WebSite:
             log=self.access_log,
         )
         self._sources = OrderSources(settings.gateway_id, self._authentication.proxy)
+        self.faults = None
+        if settings.test_exchange:
+            self.faults = WebFaults(lookup.entries, self._authentication, settings.earlier)
         self._order_routes = OrderHandlers(self._trading, self._sources).routes()
         self._stream = self._stream_type(
             *(lookup, self._authentication, self._market_data, self.instruments, limit, pacer),
-            StreamOrders(self._endpoints, self._order_routes, lookup),
+            StreamOrders(self._endpoints, self._with_faults(self._order_routes), lookup),
         )
         self._trade_updates = TradeUpdates(
             lookup.entries, self._use, self._authentication, limit, pacer
@@ -313,7 +320,7 @@ class WebSite:
     def _new_server(self) -> HttpServer:
         application = web.Application(client_max_size=BODY_BYTES_MAX)
         endpoints, routes = self._endpoints, self._routes()
-        endpoints.register(application, routes)
+        endpoints.register(application, self._with_faults(routes))
         for version, title in (("v1", "Exchange"), ("v2", "Exchange: Alpaca's interface")):
             of_version = [route for route in routes if route.is_of(version)]
             endpoints.register(application, [definition(version, title, of_version)])
@@ -326,6 +333,9 @@ class WebSite:
             error_page=error_as_problem,
             observer=self.access_log.on_answer if self.access_log else None,
         )
+
+    def _with_faults(self, routes: list[Route]) -> list[Route]:
+        return routes if self.faults is None else self.faults.losing_answers(routes)
 
     def _routes(self) -> list[Route]:
         trading, sources = self._trading, self._sources
@@ -408,6 +418,8 @@ class WebSite:
         """Write the rest of the journal."""
         for task in self._watching:
             task.cancel()
+        if self.faults is not None:
+            self.faults.close()
         self.accounts.close()
         self.entry.journal.close()
 

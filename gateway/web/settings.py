@@ -95,6 +95,9 @@ class WebGatewaySettings(WebSettings, ProcessSettings):
     gateways."""
     others: Mapping[str, Address] = field(default_factory=dict)
     """The HTTP ports for operators of the other web gateways, by name."""
+    earlier: tuple[Address, ...] = ()
+    """Those of the gateways with lower numbers."""
+    test_exchange: bool = False
     login: LoginSettings = field(default_factory=LoginSettings)
     signup: SignupSettings = field(default_factory=SignupSettings)
     access_log: AccessLogSettings = field(default_factory=AccessLogSettings)

@@ -458,6 +458,12 @@ class Trading:
         use = await self.entry.journal.use_in_file(account, name)
         return use if use is not None and self._repeats(use, is_same) else None
 
+    async def _is_used(self, session: str, name: str, is_same: IsSame | None) -> bool:
+        return is_same is not None and (
+            self.entry.under_way(session, name) is not None
+            or await self._first_use(self._orders.name_of(session), name, is_same) is not None
+        )
+
     def _repeats(self, use: Use, is_same: IsSame) -> bool:
         now_ns = max(self.entry.now_ns, system.time_ns())
         return now_ns < use.time_ns + REPEAT_NS and is_same(decode(use.event))
@@ -470,6 +476,10 @@ class Trading:
         has named can be a copy, and has `is_same`. `returned` is an attempt that has overtaken the
         change of day."""
         entry, journal, may_be_copy = self.entry, self.entry.journal, is_same is not None
+        submit = None
+        if entry.meet_faults is not None and not returned:
+            is_copy = partial(self._is_used, command[1], name, is_same)
+            submit = await entry.meet_faults(command, name, is_copy)
         if may_be_copy and journal.is_carried(command[1], name):
             return None
         if returned or (journal.ended_ns and entry.now_ns < journal.ended_ns + REPEAT_NS):
@@ -485,7 +495,7 @@ class Trading:
             if not (entry.is_current and await entry.answer(earlier)):
                 raise Unanswered(name, _SAME_NAME.format(name=name))
         try:
-            request = entry.send(command, name)
+            request = entry.send(command, name, submit)
         except NotSent:
             if may_be_copy:
                 return None

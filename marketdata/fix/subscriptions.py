@@ -410,10 +410,10 @@ class Subscriber:
         self.peer.send(msg_type, body, self._hub.sending_time)
 
     def _send_refresh(self, request: _Request, msg_type: str, body: str) -> None:
-        peer, now = self.peer, self._hub.sending_time
+        peer, now = self.peer, self._hub.now
         if msg_type == FULL and peer.has_extension_packs and peer.dictionary is FIX50SP2:
             body = body.replace("\x01268=", f"\x01779={now}\x01268=", 1)
-        peer.send(msg_type, request.head + body, now)
+        peer.send(msg_type, request.head + body, self._hub.sending_time)
 
     def _send_status(self, head: str, *, is_update: bool) -> int:
         """Send TradingSessionStatus(h), and return its code."""

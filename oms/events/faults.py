@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 class FaultOrdered(NamedTuple):
     """An operator has asked for a fault of this session, as with `exchange sim provoke`. Only the
-    FIX gateway of a test exchange acts on it. `subject` of a fill or cancel is the order's
+    gateways of a test exchange act on it. `subject` of a fill or cancel is the order's
     ClOrdID."""
 
     kind: int

@@ -35,6 +35,7 @@ from replicated_exchange.exchange.output import listed
 from replicated_exchange.exchange.pairs import pair_of
 from replicated_exchange.exchange.processes import started_mark_path
 from replicated_exchange.live.trader import Trader
+from replicated_exchange.oms.state.users import web_session
 
 if TYPE_CHECKING:
     from replicated_exchange.embedded.bars import BarMarket
@@ -326,14 +327,23 @@ class Exchange:
             return outcome.stdout
 
     def provoke(self, fault: str, session: str = "", **options: object) -> Any:
-        """Make a FIX session meet a fault: provoke("fill", "CLIENT1", quantity=40) runs
-        `exchange sim provoke fill CLIENT1 --quantity 40`."""
+        """Make a FIX session or a web account meet a fault: provoke("fill", "ACC1", quantity=40)
+        runs `exchange sim provoke fill ACC1 --quantity 40`."""
+        if self._driver.run(self._lacks_user(session)):
+            self.credentials(session)
         words = [
             f"--{name.replace('_', '-')}{'' if value is True else f'={value}'}"
             for name, value in options.items()
             if value is not False and value is not None
         ]
         return self.run(f"provoke {fault}", *filter(None, [session]), *words)
+
+    async def _lacks_user(self, name: str) -> bool:
+        """Whether a name means an account, which gets its web session with its first user."""
+        if (node := self._services.leader_now() or next(self._services.nodes(), None)) is None:
+            return False
+        has_session = name in node.state.sessions or web_session(name) in node.state.sessions
+        return name in node.state.accounts and not has_session
 
     def events(self, last: int = 20, partition: int = 0) -> list[dict[str, Any]]:
         """The last events of business and market, each with event_seq, time_ns and event. One node

@@ -12,6 +12,7 @@ import re
 from collections.abc import Mapping
 from typing import Any, Final
 
+from replicated_exchange.gateway.faults import Entry, State
 from replicated_exchange.gateway.fix.application.reports import (
     EXECUTION_REPORT,
     ORDER_CANCEL_REJECT,
@@ -26,7 +27,7 @@ from replicated_exchange.gateway.fix.application.requests import (
 from replicated_exchange.gateway.fix.application.terms import OTHER_REASON, Refusal
 from replicated_exchange.gateway.fix.client_session import ClientSession, Times
 from replicated_exchange.gateway.fix.connection import Connection, Output
-from replicated_exchange.gateway.fix.faults.pending import Delayed, Entry, SessionFaults, State
+from replicated_exchange.gateway.fix.faults.pending import Delayed, SessionFaults
 from replicated_exchange.gateway.fix.inbox import Inbox
 from replicated_exchange.gateway.fix.order_entry import OrderEntry
 from replicated_exchange.gateway.fix.session_layer.session import (
@@ -46,7 +47,6 @@ from replicated_exchange.oms.commands import (
 )
 from replicated_exchange.oms.events import Event, EventKind, OrderProvoked
 from replicated_exchange.oms.faults import REQUESTS, USUAL_CODE, Fault, FaultName
-from replicated_exchange.oms.price import format_price
 from replicated_exchange.protocols.fix import (
     NS_PER_SECOND,
     FixMessage,
@@ -121,7 +121,7 @@ class FaultInjector:
             if entry.state is State.PENDING:
                 self._start(session, faults, entry)
         elif event[0] == EventKind.ORDER_PROVOKED and name in self.active:
-            _note_answer(self.active[name], OrderProvoked(*event))
+            self.active[name].note_answer(OrderProvoked(*event))
         else:
             self._backend.on_event(session, seq, event, times, is_past)
 
@@ -129,10 +129,7 @@ class FaultInjector:
         """Produce a fault, unless it waits for a request or a report."""
         fault, fix, now_ns = entry.fault, session.fix, self._gateway.clock_ns()
         if fault.name == FaultName.CLEAR:
-            cleared = [each for each in faults.open[:-1] if each.state is State.PENDING]
-            for each in cleared:
-                faults.end(each, State.CLEARED, each.result)
-            faults.end(entry, State.DONE, f"pending faults removed: {len(cleared)}")
+            faults.clear(entry)
             fix.is_silent = False
             self._release(session, faults, now_ns, of_all=True)
         elif fault.name in (FaultName.FILL, FaultName.CANCEL) and not fault.variant:
@@ -352,17 +349,6 @@ def _is_immediate(fault: Fault) -> bool:
         case FaultName.DISCONNECT:
             return not fault.subject
     return fault.name in (FaultName.SILENCE, FaultName.TEST_REQUEST)
-
-
-def _note_answer(faults: SessionFaults, answer: OrderProvoked) -> None:
-    for entry in [each for each in faults.open if each.number == answer.fault_number]:
-        shares = f"{answer.quantity:,} shares of order {answer.cl_ord_id} are"
-        if answer.problem:
-            faults.end(entry, State.REFUSED, answer.problem)
-        elif entry.fault.name == FaultName.CANCEL:
-            faults.end(entry, State.DONE, f"{shares} canceled")
-        else:
-            faults.end(entry, State.DONE, f"{shares} filled at {format_price(answer.price)}")
 
 
 def _rejection(

@@ -79,7 +79,8 @@ class FixSettings:
 
     test_exchange: bool = False
     """true: this exchange is for tests; it accepts a Logon with TestMessageIndicator(464)=Y and
-    refuses one with N. `exchange sim provoke` can make its sessions meet faults."""
+    refuses one with N. `exchange sim provoke` can make FIX sessions and web accounts meet
+    faults."""
     store_sync: bool = False
     """true: session stores are synced to disk (fdatasync) and survive a power failure. false: they
     survive a killed process, but after a power failure the clients must reset their numbers."""

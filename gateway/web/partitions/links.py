@@ -21,6 +21,7 @@ from replicated_exchange.gateway.web.order_entry import (
     NotKnown,
     NotSent,
     Request,
+    Submit,
     Unanswered,
     WebOrderEntry,
 )
@@ -82,10 +83,10 @@ class PartitionEntry(WebOrderEntry):
     def is_current(self) -> bool:
         return self.is_open and super().is_current
 
-    def send(self, command: Command, name: str) -> Request:
+    def send(self, command: Command, name: str, submit: Submit | None = None) -> Request:
         if not self.is_open:
             raise NotSent
-        return super().send(command, name)
+        return super().send(command, name, submit)
 
 
 class Link:

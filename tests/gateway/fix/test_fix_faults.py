@@ -11,7 +11,7 @@ from support.fake_cluster import FakeCluster
 
 from replicated_exchange import native
 from replicated_exchange.cluster.machine import system
-from replicated_exchange.gateway.fix.faults.pending import PENDING_MAX
+from replicated_exchange.gateway.faults import PENDING_MAX
 from replicated_exchange.gateway.fix.server import FixGateway, Purpose
 from replicated_exchange.gateway.outage import expire_stale
 from replicated_exchange.oms.commands import CommandKind
