@@ -87,13 +87,15 @@ def test_a_bot_meets_faults_and_keeps_both_streams_over_a_night(venue, bot):
 
     venue.provoke("fill", "ACC1", next=True, quantity=40)
     bot.buy("a")
+    venue.trader("ACC2").buy("AAPL", 7, "101.00", time_in_force="at_the_close")
+    venue.trader("ACC3").sell("AAPL", 7, "101.00", time_in_force="at_the_close")
     venue.jump_to("09:31")
     assert [bot.next_update() for _ in range(3)] == [
         "2019-03-04 20 new 0",
         "2019-03-04 20 partial_fill 40",
         "2019-03-04 21 expired 40",
     ]
-    assert bot.bars.get(timeout=PATIENCE_S).volume == 40
+    assert [bot.bars.get(timeout=PATIENCE_S).volume for _ in range(2)] == [40, 7]
 
     venue.provoke("disconnect", "ACC1", after_order=True)
     with pytest.raises(requests.ConnectionError):

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections import deque
 from collections.abc import Callable, Iterable
+from datetime import datetime
 from typing import Final
 
 from replicated_exchange.cluster.machine import system
@@ -21,10 +21,9 @@ from replicated_exchange.oms.local_time import time_text
 BAR_KINDS: Final = {"bars": "b", "updatedBars": "u", "dailyBars": "d"}
 """The type of message, by channel."""
 _MINUTE_NS: Final = 60 * NS_PER_S
-_LOOK_S: Final = 0.5
-_AFTER_S: Final = 0.002
-"""A timer may end a little early."""
-_LATE_NS: Final = 3 * NS_PER_S // 2
+_SKIPPED_MAX: Final = 1_000
+"""After a jump of the clock, the bars of so many minutes are sent."""
+_LATE_S: Final = 1.5
 """A minute is complete so long after its end: its last trades are on their way until then."""
 
 
@@ -54,24 +53,32 @@ class StreamBars:
         """The bars that the symbols `_read_for` had right after the minute `_minute_ns`."""
 
     async def run(self) -> None:
-        """Send bars until the task is canceled. The clock may jump, so the task notes the minutes
-        that it has seen."""
-        seen = deque([system.time_ns() // _MINUTE_NS * _MINUTE_NS])
-        updated_ns = 0
+        """Send bars until the task is canceled. The clock may jump over many minutes."""
+        end_ns = system.time_ns() // _MINUTE_NS * _MINUTE_NS
         while True:
-            await asyncio.tasks.sleep(_LOOK_S - system.time() % _LOOK_S + _AFTER_S)
-            now_ns = system.time_ns()
-            if now_ns >= seen[-1] + _MINUTE_NS:
-                seen.append(now_ns // _MINUTE_NS * _MINUTE_NS)
-            complete_ns = now_ns - _MINUTE_NS - _LATE_NS
+            await _until(end_ns + _MINUTE_NS)
+            start_ns, end_ns = end_ns, system.time_ns() // _MINUTE_NS * _MINUTE_NS
+            await asyncio.tasks.sleep(_LATE_S)
             try:
                 with contextlib.suppress(ApiError):  # a client can request a missed bar over HTTP
-                    if updated_ns < self._minute_ns <= complete_ns - _MINUTE_NS // 2:
-                        await self.send_updates(updated_ns := self._minute_ns)
-                    while seen[0] <= complete_ns:
-                        await self.send_minute(seen.popleft())
+                    for minute_ns in await self._minutes(start_ns, end_ns):
+                        await self.send_minute(minute_ns)
+                    await _until(end_ns + _MINUTE_NS // 2 + int(_LATE_S * NS_PER_S))
+                    await self.send_updates(end_ns - _MINUTE_NS)
             except Exception as error:
                 bugs.report(error, "the streams lack the bars of one minute")
+
+    async def _minutes(self, start_ns: int, end_ns: int) -> list[int]:
+        """The last minute of a period, after the earlier ones that have bars. Raises ApiError."""
+        found = {end_ns - _MINUTE_NS}
+        if start_ns < end_ns - _MINUTE_NS:
+            period = {"size": "1m", "from": time_text(start_ns), "to": time_text(min(found))}
+            period |= {"order": "desc", "limit": str(_SKIPPED_MAX)}
+            for symbol in sorted(set().union(*map(self._wanted, BAR_KINDS))):
+                page = await self._market_data.read("/v1/bars", period | {"symbols": symbol})
+                times = (each["timestamp"] for each in page["bars"].get(symbol, ()))
+                found |= {int(datetime.fromisoformat(x).timestamp()) * NS_PER_S for x in times}
+        return sorted(found)[-_SKIPPED_MAX:]
 
     async def send_minute(self, minute_ns: int) -> None:
         """Send the bars of a minute that has ended. Raises ApiError."""
@@ -103,3 +110,9 @@ class StreamBars:
             page = await self._market_data.read("/v1/bars", asked)
             found |= {symbol: bar_of(bar) for symbol, (bar,) in page["bars"].items()}
         return found
+
+
+async def _until(time_ns: int) -> None:
+    """Wait for a time of the wall clock. No timer notices a jump, so look once a second."""
+    while (left_ns := time_ns - system.time_ns()) > 0:
+        await asyncio.tasks.sleep(min(1.0, left_ns / NS_PER_S))
