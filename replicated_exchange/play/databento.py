@@ -507,17 +507,28 @@ class _Books:
         return self._reduce(record, order, order.shares - record.size)
 
     def _fill(self, record: _Record, order: _Order | None) -> Row:
-        """An order that is filled as the incoming one, or at another price than its own as in a
-        cross, leaves the book by its C or M."""
+        """An order that is filled as the incoming one, or at another price than its own,
+        leaves the book by its C or M."""
         if not record.size or record.order_id == self._incoming_id != record.instrument.first_id:
             return record.row(RowKind.OTHER)
-        is_cross = order.price != record.price if order else record.side == "N"
-        if is_cross or record.instrument.is_in_call:
+        is_elsewhere = order.price != record.price if order else record.side == "N"
+        if record.instrument.is_in_call:
             return record.row(RowKind.CROSS)
+        if is_elsewhere:
+            return self._fill_elsewhere(record)
         self._filled[record.order_id] = self._filled.get(record.order_id, 0) + record.size
         if len(self._filled) > _KEPT:
             self._filled.popitem(last=False)
         return self._reduce(record, order, record.size)._replace(kind=RowKind.EXECUTE)
+
+    def _fill_elsewhere(self, fill: _Record) -> Row:
+        """A fill at a price that its order does not display. After a T with a side, it belongs to
+        continuous trading, as Nasdaq's printable Order Executed with Price does."""
+        trade, shares = self._trade, min(fill.size, self._unfilled)
+        if not (trade and trade.instrument is fill.instrument and trade.side != "N" and shares > 0):
+            return fill.row(RowKind.CROSS)
+        self._unfilled, self._fill_number = self._unfilled - shares, fill.number
+        return _hidden_execution(fill._replace(side=trade.side, size=shares))
 
     def _reduce(self, record: _Record, order: _Order | None, shares: int) -> Row:
         if order is not None:

@@ -170,8 +170,10 @@ class ItchReader:
             _, order_id, new_order_id, shares, price = _BODIES[kind](message)
             row_kind = RowKind.REPLACE
         elif kind in _OF_SHARES:
-            _, order_id, shares, *_ = _BODIES[kind](message)
+            _, order_id, shares, *more = _BODIES[kind](message)
             row_kind = _OF_SHARES[kind]
+            if row_kind is RowKind.EXECUTE_IN_CROSS and more[1] == b"Y":  # a cross prints by its Q
+                row_kind, price = RowKind.EXECUTE_AT_PRICE, more[2]
         elif kind == _TRADE:
             locate, _, side, shares, stock, price, _ = _BODIES[kind](message)
             row_kind = RowKind.HIDDEN_EXECUTION

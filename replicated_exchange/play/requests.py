@@ -187,6 +187,11 @@ class Translator:
         if kind is RowKind.REPLACE:
             return self._replace(row, order)
         shares = min(row.shares, order.open)
+        trade = []
+        if kind is RowKind.EXECUTE_AT_PRICE:  # first, so that no order behind this one is filled
+            hidden = row._replace(kind=RowKind.HIDDEN_EXECUTION, symbol=order.symbol)
+            trade = self._repeat_trade(hidden._replace(is_buy=order.is_buy, shares=shares))
+            trade = trade or self._skip(Skipped.HIDDEN_EXECUTION)
         order.open -= shares
         if not order.open:
             self._remove(row.order_id)
@@ -196,10 +201,12 @@ class Translator:
                 self._filled.append(order)
             terms = (order.symbol, order.number, not order.is_buy, shares, order.price)
             return [Request(row.number, row.time_ns, Action.TAKE, *terms)]
-        is_cross = kind is RowKind.EXECUTE_IN_CROSS
-        if is_cross:  # the trade is skipped, but its shares must leave the book
+        if (
+            kind is RowKind.EXECUTE_IN_CROSS
+        ):  # the trade is skipped, but its shares must leave the book
             self._skip(Skipped.CROSS)
-        return [order.request(row, Action.REDUCE if order.open else Action.CANCEL, is_cross)]
+        action = Action.REDUCE if order.open else Action.CANCEL
+        return [*trade, order.request(row, action, kind is not RowKind.REDUCE)]
 
     def _enter(self, row: Row, order_id: int, symbol: str, is_buy: bool) -> list[Request]:
         if not 0 < row.price <= HIGHEST_PRICE:  # OUCH would take a higher one as a market order

@@ -17,6 +17,7 @@ class RowKind(Enum):
     DELETE = auto()  # order_id
     REPLACE = auto()  # order_id, new_order_id, and the new order's shares and price
     EXECUTE = auto()  # order_id, shares
+    EXECUTE_AT_PRICE = auto()  # order_id, shares, and a price that the order does not display
     EXECUTE_IN_CROSS = auto()  # order_id, shares
     HIDDEN_EXECUTION = auto()  # symbol, shares, price, and is_buy of the hidden order if has_side
     CROSS = auto()

@@ -152,7 +152,7 @@ class Flow:
         self.step("change", order, order.shares)
 
     def cross(self):
-        self.reduce(lambda *fields: itch.OrderExecutedWithPrice(*fields, 1, "Y", self.middle))
+        self.reduce(lambda *fields: itch.OrderExecutedWithPrice(*fields, 1, "N", self.middle))
 
     def replace(self):
         old = self.recent()
