@@ -17,6 +17,7 @@ from urllib.parse import quote
 
 from replicated_exchange.clients import values
 from replicated_exchange.clients.errors import ExchangeError, Rejected, Unavailable, UpdatesLost
+from replicated_exchange.clients.frames import BySymbol, Rows
 from replicated_exchange.clients.gateways import Gateways
 from replicated_exchange.clients.order_fields import (
     ChangeOptions,
@@ -228,9 +229,9 @@ class AsyncTrader:
             return self._orders.take(found)
         raise Rejected(f"no order of today has the client order ID {client_order_id!r}", NOT_FOUND)
 
-    async def open_orders(self, symbol: str | None = None) -> list[Order]:
+    async def open_orders(self, symbol: str | None = None) -> Rows[Order]:
         """The account's orders that may still trade, the oldest first."""
-        return [each for each in await self.orders("open", symbol) if each.is_open]
+        return Rows.of(Order, [each for each in await self.orders("open", symbol) if each.is_open])
 
     async def orders(
         self,
@@ -240,7 +241,7 @@ class AsyncTrader:
         start: Time = None,
         end: Time = None,
         limit: int | None = None,
-    ) -> list[Order]:
+    ) -> Rows[Order]:
         """The account's orders, the oldest first; with `limit` only the latest ones. `start`
         (included) and `end` (excluded) bound the time of entry."""
         query = {"symbol": _text("symbol", symbol), **_span(start, end)}
@@ -248,14 +249,14 @@ class AsyncTrader:
         rows = await self._list("/v1/orders", "orders", query, limit)
         if symbol is not None and not rows:
             await self._listed([symbol])
-        return [*map(self._orders.take, rows)]
+        return Rows.of(Order, map(self._orders.take, rows))
 
     async def fills(
         self, *, start: Time = None, end: Time = None, limit: int | None = None
-    ) -> list[Fill]:
+    ) -> Rows[Fill]:
         """The account's fills, without busted ones. The arguments are those of `orders`."""
         rows = await self._list("/v1/portfolio/history", "trades", _span(start, end), limit)
-        return [values.fill_of(row, row["quantity"], row["price"]) for row in rows]
+        return Rows.of(Fill, [values.fill_of(row, row["quantity"], row["price"]) for row in rows])
 
     async def updates(
         self, after: int | str | None = None, timeout: float | None = None
@@ -303,9 +304,9 @@ class AsyncTrader:
         """Cash, positions and margin, as the exchange has them now."""
         return values.portfolio_of(await self._gateways.ask("GET", "/v1/portfolio"))
 
-    async def positions(self) -> dict[str, Position]:
+    async def positions(self) -> BySymbol[Position]:
         """The positions that are not 0, by symbol."""
-        return (await self.portfolio()).positions
+        return BySymbol.of(Position, (await self.portfolio()).positions)
 
     async def position(self, symbol: str) -> int:
         """The shares held; below 0 for shares sold short."""
@@ -327,10 +328,10 @@ class AsyncTrader:
 
     # ---- market ----
 
-    async def instruments(self) -> dict[str, Instrument]:
+    async def instruments(self) -> BySymbol[Instrument]:
         """All instruments, by symbol."""
         rows = (await self._gateways.ask("GET", "/v1/instruments"))["instruments"]
-        return {row["symbol"]: values.instrument_of(row) for row in rows}
+        return BySymbol.of(Instrument, {row["symbol"]: values.instrument_of(row) for row in rows})
 
     async def quote(self, symbol: str) -> Quote:
         """The best prices. Market data follows the orders by a moment."""
@@ -340,18 +341,18 @@ class AsyncTrader:
         """The best `depth` prices of each side."""
         return values.book_of(await self._market("book", symbol, {"depth": depth}))
 
-    async def trades(self, symbol: str, limit: int = 100) -> list[Trade]:
+    async def trades(self, symbol: str, limit: int = 100) -> Rows[Trade]:
         """The latest trades of the market, up to 1,000, the oldest first."""
         rows = (await self._market("trades", symbol, {"limit": limit}))["trades"]
-        return [values.trade_of(symbol, row) for row in reversed(rows)]
+        return Rows.of(Trade, [values.trade_of(symbol, row) for row in reversed(rows)])
 
     async def candles(
         self, symbol: str, interval: str = "1m", *, start: Time = None, end: Time = None
-    ) -> list[Candle]:
+    ) -> Rows[Candle]:
         """Candles of "1m", "5m", "15m", "1h" or "1d", the oldest first: all from `start` on, or
         without it the latest 1,000."""
         query: Json = {"interval": interval, "limit": 1_000, **_span(start, end)}
-        candles: list[Candle] = []
+        candles = Rows.of(Candle, ())
         while True:
             page = await self._market("history", symbol, query)
             candles += map(values.candle_of, page["candles"])

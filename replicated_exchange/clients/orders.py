@@ -7,6 +7,7 @@ state with the higher number wins, so the two may arrive in any order.
 from __future__ import annotations
 
 from collections import deque
+from dataclasses import dataclass
 from datetime import datetime
 from decimal import Decimal
 from typing import Final, NamedTuple, Protocol, Unpack
@@ -34,9 +35,13 @@ class Actions(Protocol):
     ) -> Order: ...
 
 
+@dataclass(init=False, repr=False, eq=False, match_args=False)
 class Order:
-    """An order of the account. Its trader keeps it up to date."""
+    """An order of the account. Its trader keeps it up to date. The fields of the dataclass are the
+    columns of a DataFrame."""
 
+    time: datetime | None
+    """Of its entry. None while the trader has seen only later updates of it."""
     id: str
     client_order_id: str
     symbol: str
@@ -52,9 +57,9 @@ class Order:
     average_price: Decimal | None
     reason: str
     """Why it was canceled or rejected, such as "SELF_TRADE"."""
-    triggered: bool = False
+    triggered: bool
     """Whether the market has reached its stop price."""
-    waits_for: str = ""
+    waits_for: str
     """Why a triggered stop order has not traded yet."""
     session: str
     """The FIX or OUCH session that has entered it; empty for an order of the web gateway."""
@@ -62,11 +67,12 @@ class Order:
     """The other orders of its bracket, OCO or OTO."""
     sequence: int
     """The number of its last event."""
-    raw: Json
-    """The last answer or update, with all fields of `/v1`."""
 
     def __init__(self, found: Json, actions: Actions | None) -> None:
         self._actions = actions
+        self.time, self.triggered, self.waits_for = None, False, ""
+        self.raw: Json = found
+        """The last answer or update, with all fields of `/v1`."""
         self.fills: list[Fill] = []
         """Its fills since the trader has connected, without busted ones."""
         self._take(found)
@@ -125,12 +131,18 @@ class Order:
             )
         return self._actions
 
+    def _take_time(self, found: Json) -> None:
+        is_entry = found.get("event") in ("ACCEPTED", "REJECTED")
+        if "timestamp" in found or (is_entry and self.time is None):
+            self.time = time_of(found)
+
     def _take(self, found: Json) -> None:
         triggered, waits_for = found.get("triggered", False), found.get("waitsFor", "")
         if self.triggered and not triggered:  # only the events that change them have these fields
             is_moved = found.get("event") == "REPLACED" and found["price"] != self.raw["price"]
             stays = found["status"] in ("OPEN", "PARTIALLY_FILLED") and not is_moved
             triggered, waits_for = True, self.waits_for if stays else ""
+        self._take_time(found)
         # One update of the dictionary, so that another thread sees no half of a change.
         vars(self).update(
             id=found["orderId"],
@@ -207,6 +219,8 @@ class Orders:
             order = self._all[found["orderId"]] = Order(found, self.actions)
         elif overrules or found["sequence"] >= order.sequence:
             order._take(found)
+        else:
+            order._take_time(found)
         if order.is_open:
             self.open[order.id] = order
         elif self.open.pop(order.id, None):
