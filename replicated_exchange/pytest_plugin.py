@@ -3,6 +3,7 @@ imports the exchange only for a test that asks for one."""
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Generator, Iterator
 from typing import TYPE_CHECKING
 
@@ -10,10 +11,6 @@ import pytest
 
 if TYPE_CHECKING:
     from replicated_exchange.embedded.exchange import Exchange
-
-_EXCHANGE = pytest.StashKey[tuple["Exchange", float]]()
-"""The exchange of a test, and the time on its clock at which it was ready."""
-_EMPTY = ("0", "0.00", "false", "null")
 
 
 def pytest_configure(config: pytest.Config) -> None:
@@ -36,32 +33,24 @@ def exchange(request: pytest.FixtureRequest) -> Iterator[Exchange]:
         raise TypeError('name each argument: @pytest.mark.exchange(accounts={"ANN": 500})')
     arguments = {name: value for each in markers for name, value in each.kwargs.items()}
     with Exchange(**arguments) as started:
-        request.node.stash[_EXCHANGE] = started, started.now.timestamp()
         yield started
-        del request.node.stash[_EXCHANGE]
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_runtest_setup() -> None:
+    for shared in _running():
+        shared._start_story()
 
 
 @pytest.hookimpl(wrapper=True)
-def pytest_runtest_makereport(
-    item: pytest.Item,
-) -> Generator[None, pytest.TestReport, pytest.TestReport]:
+def pytest_runtest_makereport() -> Generator[None, pytest.TestReport, pytest.TestReport]:
     report = yield
-    if report.failed and (started := item.stash.get(_EXCHANGE, None)) is not None:
-        report.sections.append(("Last events of the exchange", _last_events(*started)))
+    for each in _running() if report.failed else ():
+        report.sections.append(("Last events of the exchange", each._story()))
     return report
 
 
-def _last_events(started: Exchange, ready_s: float) -> str:
-    from replicated_exchange.exchange.records.event_words import in_words  # noqa: PLC0415
-
-    try:
-        events = started.events()
-    except Exception as error:  # the test's own failure matters more
-        return f"They cannot be read: {error}"
-    lines = []
-    for each in events:
-        if each["time_ns"] / 1e9 >= ready_s:
-            texts = in_words(each["event"]).items()
-            fields = ", ".join(f"{name}={text}" for name, text in texts if text not in _EMPTY)
-            lines.append(f"{each['event_seq']:>6} {each['event']['type']}: {fields}")
-    return "\n".join(lines) or "The test has caused none."
+def _running() -> list[Exchange]:
+    """The exchanges of this process, also those of a project's own fixtures."""
+    module = sys.modules.get("replicated_exchange.embedded.exchange")
+    return [*getattr(module, "_running", ())]

@@ -170,6 +170,7 @@ class Exchange:
         except BaseException:
             at_close.close()
             raise
+        self._start_story()
         _running[self] = None
 
     # --- addresses ---
@@ -352,6 +353,24 @@ class Exchange:
             raise ValueError(f"last is {last!r}: give a number of events, such as 20")
         return self._driver.run(self._partition(partition).last_events(last))
 
+    def _start_story(self) -> None:
+        """The report of a failed test has the events from now on."""
+        self._story_ns = self._services.loop.clients.time_ns()
+
+    def _story(self) -> str:
+        from replicated_exchange.embedded.story import story  # noqa: PLC0415
+
+        async def read() -> str:
+            nodes = [x.leader_now() or next(x.nodes(), None) for x in self._services.partitions]
+            if not any(nodes):
+                raise EmbeddedError("no node is running")
+            return story(filter(None, nodes), self._story_ns, self._zone)
+
+        try:
+            return self._driver.run(read())
+        except Exception as error:  # the test's own failure matters more
+            return f"They cannot be read: {error}"
+
     # --- faults ---
 
     @property
@@ -507,7 +526,10 @@ class Exchange:
     def __enter__(self) -> Self:
         return self
 
-    def __exit__(self, *_: object) -> None:
+    def __exit__(self, *raised: object) -> None:
+        for error in raised[1:2]:
+            if isinstance(error, AssertionError) and not self._is_closed:
+                error.add_note(f"Last events of the exchange:\n{self._story()}")
         self.close()
 
     def __repr__(self) -> str:

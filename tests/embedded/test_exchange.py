@@ -305,6 +305,15 @@ def test_the_fixture_is_fresh_reports_events_and_costs_other_runs_no_import(tmp_
         "def test_fails(exchange):\n"
         "    assert not exchange.trader('ACC1').orders()\n"
         "    assert exchange.trader('ACC1').buy('AAPL', 7, '99.00').filled\n"
+        "@pytest.fixture(scope='module')\n"
+        "def venue():\n"
+        "    from replicated_exchange import Exchange\n"
+        "    with Exchange(start='2027-03-01T10:00') as started:\n"
+        "        yield started\n"
+        "@pytest.mark.parametrize('shares', [1, 2])\n"
+        "def test_shared(venue, shares):\n"
+        "    venue.trader().sell('AAPL', shares, '101.00')\n"
+        "    assert shares == 1\n"
     )
     (tmp_path / "conftest.py").write_text(
         "import sys\n\n"
@@ -316,8 +325,9 @@ def test_the_fixture_is_fresh_reports_events_and_costs_other_runs_no_import(tmp_
     others = entry_points(group="pytest11").names - {"replicated_exchange"}  # some import asyncio
     line = [sys.executable, "-m", "pytest", "--strict-markers", *(f"-pno:{x}" for x in others)]
     done = subprocess.run(line, cwd=tmp_path, capture_output=True, text=True, check=False)
-    assert "1 failed, 2 passed" in done.stdout, done.stdout + done.stderr
-    assert re.search(r"Last events of the exchange.*OrderAccepted.*quantity=7", done.stdout, re.S)
-    assert re.search(r"side=buy, .*price=99\.00", done.stdout)
+    assert "2 failed, 3 passed" in done.stdout, done.stdout + done.stderr
+    _, fresh, shared = done.stdout.split("Last events of the exchange")
+    assert "ACC1 order 1 (buy 7 AAPL at 99.00): accepted" in fresh
+    assert re.findall(r"\(sell .*\)", shared) == ["(sell 2 AAPL at 101.00)"]
     assert not re.search(r"memo=|MSFT", done.stdout)  # the setup has opened MSFT
     assert not done.stderr
