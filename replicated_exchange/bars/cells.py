@@ -92,6 +92,8 @@ class Cells:
     def __init__(self, dates: str | None) -> None:
         self.order = Convention(MONTH_FIRST, dates)
         self.mark = Convention(POINT)
+        self._last_date = "", 0
+        """The text before the time of day, and its value. Most intraday rows repeat it."""
 
     def numbers(self, cells: tuple[str, ...], line: int) -> list[float]:
         """A missing value is NaN."""
@@ -116,6 +118,9 @@ class Cells:
     def time(self, cell: str, line: int) -> tuple[int, int]:
         """The seconds since 1970 on the clock of the cell, and the UTC offset of that clock."""
         text = cell.strip().lower() if len(cell) <= _LONGEST_CELL else ""
+        start, day_s = self._last_date
+        if start and text.startswith(start) and (clock := _clock(text[len(start) :])):
+            return day_s + clock[0], clock[1]
         if count := _COUNT.fullmatch(text):
             digits = count[1]
             if len(digits) == 5:  # a spreadsheet's number of days
@@ -136,7 +141,10 @@ class Cells:
                 f"{cell[:_LONGEST_CELL]!r} is not a date or a time, such as 2024-01-31 or "
                 "2024-01-31 09:30"
             )
-        return int(self.order.choose(readings, line, day)) * DAY_S + clock[0], clock[1]
+        day_s = int(self.order.choose(readings, line, day)) * DAY_S
+        if rest and not self.order.doubt:
+            self._last_date = text.removesuffix(rest[0]), day_s
+        return day_s + clock[0], clock[1]
 
 
 def is_time(cell: str) -> bool:

@@ -17,6 +17,8 @@ _LARGEST_REPAIR: Final = 1.25
 _WIDE_BAR: Final = 5
 _HIGHEST: Final = 190_000
 """It leaves room for the asks below the exchange's highest price."""
+_EXACT_ENOUGH: Final = 50_000
+"""From this many units on, rounding changes a price by at most a tenth of a basis point."""
 _FINE, _TOO_FINE = 0.01, 0.001
 """Below these prices, rounding to 0.0001 can make a move of 1 % and of 10 %."""
 
@@ -37,9 +39,8 @@ def check_numbers(records: Records) -> None:
                 records[name][at] = 0
     empty = [at for at, close in enumerate(records["close"]) if not close]
     records.leave_out(empty, "rows without a closing price")
-    for name in ("adjusted", "split"):
-        if not any(records.columns.get(name, ())):
-            records.columns.pop(name, None)
+    if not any(records.columns.get("adjusted", ())):
+        records.columns.pop("adjusted", None)
     if not any(records.columns.setdefault("volume", array("d", [0]) * len(records))):
         records.notes.append("The bars have no volume, so the depth of the market is assumed.")
 
@@ -101,7 +102,7 @@ def in_units(records: Records) -> list[Iterator[int]]:
             "exchange's range of prices."
         )
     units = scale * UNIT
-    if _is_rounded(records, units):
+    if lowest * units < _EXACT_ENOUGH and _is_rounded(records, units):
         records.notes.append("Prices are rounded to 0.0001.")
     volumes = (round(min(each / scale, _LARGEST)) or int(each > 0) for each in records["volume"])
     return [*((round(each * units) for each in records[name]) for name in PRICES), volumes]
@@ -110,4 +111,4 @@ def in_units(records: Records) -> list[Iterator[int]]:
 def _is_rounded(records: Records, units: float) -> bool:
     """True if rounding changes a price by more than a tenth of a basis point."""
     prices = (each * units for name in PRICES for each in records[name])
-    return any(each < 50_000 and abs(round(each) - each) > each * 1e-5 for each in prices)
+    return any(abs(round(each) - each) > each / _EXACT_ENOUGH / 2 for each in prices)

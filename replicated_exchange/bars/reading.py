@@ -197,5 +197,5 @@ def _series(
     prices.repair_ranges(records)
     used |= adjust(records, symbol, times.days, splits)
     spans = ((each * 10**9 for each in column) for column in (times.starts_s, times.ends_s))
-    bars = map(Bar._make, zip(*spans, *prices.in_units(records), strict=True))
+    bars = map(Bar, *spans, *prices.in_units(records))
     return Series(symbol, times.zone, times.length_s, bars, records.notes)

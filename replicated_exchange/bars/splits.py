@@ -88,9 +88,12 @@ def adjust(records: Records, symbol: str, days: Sequence[int], given: list[Split
             and at not in of_prices
             and abs(log(step := factors[at] / factors[at - 1])) > _SMALL
         ):
-            # Beside unadjusted prices, Yahoo has adjusted volumes, and other vendors do not.
-            usual, after = median(before), median(volumes[number : number + _USUAL_DAYS])
-            if usual and after and _is_nearer(after / usual, step):
+            if "split" in records.columns:  # without a listed split, the step is a large dividend
+                is_raw = _is_nearer(step, ratio)
+            else:  # beside unadjusted prices, Yahoo has adjusted volumes, and others do not
+                usual, after = median(before), median(volumes[number : number + _USUAL_DAYS])
+                is_raw = usual * after > 0 and _is_nearer(after / usual, step)
+            if is_raw:
                 of_volumes[at] = step
                 records.notes.append(f"Volumes before {day} are adjusted for that day's split.")
         if are_all_real or (stated and ratio == 1) or not _is_suspect(jump, is_adjusted):

@@ -101,7 +101,7 @@ def _zone_of(records: Records, stamps: Sequence[int]) -> tzinfo:
     return ZoneInfo(_ZONES[0])
 
 
-@lru_cache(maxsize=16)
+@lru_cache(maxsize=128)
 def _offset_s(quarter: int, zone: tzinfo) -> int:
     """The UTC offset in a quarter of an hour since the epoch."""
     offset = datetime.fromtimestamp(quarter * _QUARTER_S, zone).utcoffset()

@@ -291,6 +291,17 @@ def test_a_jump_like_a_split_is_refused_until_it_is_explained(price, volume, rat
         assert closes(read(content, splits=real))[0] == (120, 60)
 
 
+def test_a_column_of_splits_decides_whether_volumes_are_adjusted():
+    more = ",Adj Close,Split Ratio"
+    assert read(days((20, 10, 10, 1), (10, 10, 10, 2), more=more))[0].volume == 20
+    assert read(days((20, 10, 10, 1), (10, 20, 10, 1), more=more))[0].volume == 10
+
+
+def test_a_late_date_decides_the_earlier_ones():
+    series = read(at("12/03/2024 9:30", "12/03/2024 9:31", "13/03/2024 9:30", "13/03/2024 9:31"))
+    assert starts(series) == ["03-12 09:30", "03-12 09:31", "03-13 09:30", "03-13 09:31"]
+
+
 def test_splits_multiply_and_a_wrong_ratio_is_refused():
     content = days((120, 1), (60, 2), (20, 6))
     assert closes(read(content, splits=["2024-01-02=2:1", "2024-01-03=3:1"])) == [(20, 6)] * 3
