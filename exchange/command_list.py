@@ -7,6 +7,7 @@ COMMANDS = {
     "accounts allow-payouts": ("replicated_exchange.exchange.commands.accounts.statements", "Lift the block on the payouts of an account."),
     "accounts block-payouts": ("replicated_exchange.exchange.commands.accounts.statements", "Block all payouts of cash and shares from an account."),
     "accounts change": ("replicated_exchange.exchange.commands.accounts.accounts", "Change how large one order of an account may be."),
+    "accounts close": ("replicated_exchange.exchange.commands.accounts.closing", "Close a paper ACCOUNT, or an empty one."),
     "accounts deposit": ("replicated_exchange.exchange.commands.accounts.accounts", "Add cash to an account."),
     "accounts import-positions": ("replicated_exchange.exchange.commands.accounts.accounts", "Book shares that accounts bring from elsewhere."),
     "accounts list": ("replicated_exchange.exchange.commands.accounts.accounts", "Show each account: cash, equity, daily P&L, status."),
@@ -361,6 +362,7 @@ COMMANDS = {
     "users signup codes": ("replicated_exchange.exchange.commands.users.signup", "Show the invitation codes by their ids, and how often each was used."),
     "users signup find": ("replicated_exchange.exchange.commands.users.signup", "Show the user and the account of a mail ADDRESS."),
     "users signup invite": ("replicated_exchange.exchange.commands.users.signup", "Make invitation codes; they are printed once."),
+    "users signup resets": ("replicated_exchange.exchange.commands.users.signup", "Let each customer reset a paper account COUNT times in all."),
     "users signup revoke": ("replicated_exchange.exchange.commands.users.signup", "End an invitation CODE, which may be given by its id."),
     "users signup show": ("replicated_exchange.exchange.commands.users.signup", "Show who may sign up, what a new account gets, and how many there are."),
 }

@@ -404,6 +404,7 @@ class EntryStatus(Counted):
     round: tuple[int, bool, int] | None
     instruments: int
     restrictions: Sequence[tuple[str, str, str, str]]
+    order_limits: tuple[int, int]
     verification: str
     close_outs: Sequence[tuple[str, int, int, bool]]
     is_short_of_disk: bool
@@ -639,6 +640,7 @@ class Round(TypedDict):
 
 class Ranking(Round):
     accounts: Sequence[str]
+    resets: NotRequired[Sequence[int]]  # of each of `accounts`
 
 
 class Competition(TypedDict):

@@ -34,7 +34,8 @@ _TEXTS: Final[dict[int, str]] = {
     "check the price. If it crosses another account's order, and none within the band, send a Day "
     "or GTC order again after 5 s to start an auction. Otherwise only an operator can start one",
     RejectReason.ORDER_VALUE_TOO_LARGE: "the order is worth {found_money}, above the limit of "
-    "{limit_money}",
+    "{limit_money}. An order without a limit price counts at the upper edge of the price band: "
+    "lower the quantity, or set a limit price",
     RejectReason.MARKET_CLOSED: _NOT_TRADING,
     RejectReason.HALTED: _NOT_TRADING,
     RejectReason.EMERGENCY_CLOSED: _NOT_TRADING,

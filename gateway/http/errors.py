@@ -33,6 +33,7 @@ class Code(IntEnum):
     WRONG_METHOD = 40510000
     TOO_SLOW = 40810000
     DELIVERY_REFUSED = 40910010
+    CUSTOMER_REFUSED = 40910020
     CURSOR_GONE = 41010000
     LINK_ENDED = 41010001
     TOO_LARGE = 41310000
@@ -133,6 +134,10 @@ TITLES: Final[dict[Code, tuple[str, str]]] = {
     Code.DELIVERY_REFUSED: (
         "The KYC finding is not taken yet",
         "The exchange is being upgraded from release 0.3. Send the same delivery again.",
+    ),
+    Code.CUSTOMER_REFUSED: (
+        "The customer cannot make this change",
+        "`detail` has the reason. Nothing was changed.",
     ),
     Code.CURSOR_GONE: (
         "The cursor is no longer valid",

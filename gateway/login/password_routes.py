@@ -108,7 +108,7 @@ class PasswordHandlers:
         authentication = self._logins.authentication
         identity = authentication.identify(call.request) or NOBODY  # also a pending login
         if identity.claims is None and identity is not NOBODY:
-            detail = "an API key has no login to end: an operator revokes it with `exchange users`"
+            detail = "an API key has no login to end: revoke it on the page, under Account"
             raise ApiError(Code.INVALID_FIELD, detail)
         response = web.Response(status=204)
         if identity.claims is not None:

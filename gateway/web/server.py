@@ -71,6 +71,7 @@ from replicated_exchange.gateway.web.page.trading_status import TradingStatusHan
 from replicated_exchange.gateway.web.post_trade import PostTrade
 from replicated_exchange.gateway.web.rate_classes import RateClasses
 from replicated_exchange.gateway.web.settings import WebGatewaySettings
+from replicated_exchange.gateway.web.signup.customer_routes import CustomerHandlers
 from replicated_exchange.gateway.web.signup.links import Links
 from replicated_exchange.gateway.web.signup.mailboxes import Mailboxes
 from replicated_exchange.gateway.web.signup.registry import Registry
@@ -357,6 +358,7 @@ class WebSite:
             *login_routes(logins),
             *SignupHandlers(links, registry, logins).routes(),
             *ResetHandlers(links, registry, logins).routes(),
+            *CustomerHandlers(links, registry, logins, post_trade, self._ask_home).routes(),
             *AccountHandlers(lookup).routes(),
             *StatementHandlers(lookup, self._post_trade, dates).routes(),
             *AllocationHandlers(self.entry).routes(),

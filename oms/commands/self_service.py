@@ -11,7 +11,8 @@ from typing import NamedTuple
 
 
 class AddOwnKey(NamedTuple):
-    """Give a customer an API key that expires at `end_s`, or with 0 never."""
+    """Give a customer an API key that expires at `end_s`, or with 0 never. `key` is the SHA-256 of
+    its secret."""
 
     kind: int
     session: str
@@ -20,7 +21,7 @@ class AddOwnKey(NamedTuple):
     attempt_id: str
     key_id: str
     end_s: int
-    digest: bytes
+    key: bytes
 
 
 class RevokeOwnKey(NamedTuple):

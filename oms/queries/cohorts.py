@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Final
 
 from replicated_exchange.oms.accounts.limits import clamped
 from replicated_exchange.oms.events.users import TO_WEB_GATEWAYS
+from replicated_exchange.oms.handlers.paper_accounts import is_closed
 from replicated_exchange.oms.state.competition import Standing
 from replicated_exchange.oms.state.customers_idle import ledger_of_customers
 from replicated_exchange.oms.state.exchange_state import ExchangeState
@@ -54,8 +55,10 @@ def code_ranking(state: ExchangeState, owner: str, code_id: str) -> answers.Rank
         "standings": [
             tuple(Standing(each.account, each.alias, _value(state, each.account), each.capital))
             for each in members
+            if not is_closed(state, each.account)
         ],
         "accounts": [each.account for each in members],
+        "resets": [state.paper_accounts.resets_of(each.account) for each in members],
     }
 
 

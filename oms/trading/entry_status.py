@@ -58,6 +58,7 @@ def entry_status(state: ExchangeState, session_name: str, symbol: str) -> answer
             for party in parties
             if (status := status_of(party)) != Status.ACTIVE
         ],
+        "order_limits": (session.account.max_order_quantity, session.account.max_order_value),
         "verification": KycState(kyc.shown).name,
         "close_outs": [row for row in close_outs(state, called.name) if symbol in ("", row[0])],
         "is_short_of_disk": session.is_short_of_disk,

@@ -28,10 +28,16 @@ class LetterKind(StrEnum):
     UNKNOWN = "unknown"
     """No mail: a reset for an address without an account, which is only counted."""
     CHANGED = "changed"
+    KEY = "key"
+    NEW_ADDRESS = "new address"
+    MOVING = "moving"
+    """No mail: see address_moves.py."""
+    LEFT = "left"
+    MOVED = "moved"
 
     @property
     def has_link(self) -> bool:
-        return self in (LetterKind.CONFIRM, LetterKind.RESET)
+        return self in (LetterKind.CONFIRM, LetterKind.RESET, LetterKind.NEW_ADDRESS)
 
 
 class Letter(NamedTuple):
@@ -81,6 +87,31 @@ _TEXTS: Final = {
         "Open this link within {minutes} to choose a new password:",
         "{page}/#reset={token}",
         "If you have not asked for this, ignore this mail. Your password stays as it is.",
+    ),
+    LetterKind.KEY: (
+        "An API key was made at {host}",
+        "User {user} has made an API key. To see all your keys, open Account on the trading page:",
+        "{page}/",
+        "If that was not you, change your password, and then revoke the key. A new password alone "
+        "does not end it.",
+    ),
+    LetterKind.NEW_ADDRESS: (
+        "Confirm your new address at {host}",
+        "Open this link within {minutes} to use this mail address for your account:",
+        "{page}/#address={token}",
+        "If you have not asked for this, ignore this mail. Nothing changes.",
+    ),
+    LetterKind.LEFT: (
+        "Your address at {host} has changed",
+        "User {user} has another mail address now. This one gets no more notifications, and can "
+        "neither log in nor reset the password.",
+        "If you have not asked for this, contact the exchange's operator at once.",
+    ),
+    LetterKind.MOVED: (
+        "This is your new address at {host}",
+        "User {user} logs in with this mail address now, and it gets the notifications that the "
+        "old one got:",
+        "{page}/",
     ),
     LetterKind.CHANGED: (
         "Your password at {host} has changed",

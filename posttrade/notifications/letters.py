@@ -26,6 +26,7 @@ from replicated_exchange.cluster.server.http_library import web
 from replicated_exchange.cluster.waits import wait_at_most
 from replicated_exchange.posttrade.consumer import Unavailable
 from replicated_exchange.posttrade.gateway_port import Caller, PortRoute, Refusal
+from replicated_exchange.posttrade.notifications.address_moves import AddressMoves
 from replicated_exchange.posttrade.notifications.database import Database, address_key, now_ms
 from replicated_exchange.posttrade.notifications.letter_texts import (
     Letter,
@@ -58,6 +59,8 @@ _COUNTED: Final = {
     LetterKind.RESET: "password resets",
     LetterKind.UNKNOWN: "password resets",
     LetterKind.CHANGED: "new passwords",
+    LetterKind.NEW_ADDRESS: "changes of address",
+    LetterKind.KEY: "new API keys",
 }
 """The kinds for a registered and for another address share their counts."""
 
@@ -86,6 +89,7 @@ class Letters:
     ) -> None:
         self._database, self._settings, self._rules = database, settings, rules
         self._mailer, self._standing = mailer, standing
+        self._moves = AddressMoves(database, settings, standing, self._insert)
         self._has_news = asyncio.Event()
         self._searched_ms = 0
         self._has_deleted = False
@@ -101,7 +105,7 @@ class Letters:
 
     def routes(self) -> list[PortRoute]:
         routes = web.post("/letters", self._serve), web.get("/keys/{id}", self._serve_key)
-        return [PortRoute(Caller.WEB_GATEWAY, route) for route in routes]
+        return [PortRoute(Caller.WEB_GATEWAY, route) for route in routes] + self._moves.routes()
 
     async def close(self) -> None:
         """Standing closes the database."""
@@ -112,7 +116,7 @@ class Letters:
         """A gateway chooses the kind of a letter, but neither its text nor the host of its link."""
         asked = await request.json()
         token, address = asked.get("token", ""), bare_address(asked["address"])
-        if address is None or not _PLAIN.fullmatch(token):
+        if address is None or not _PLAIN.fullmatch(token) or asked["kind"] == LetterKind.MOVING:
             raise Refusal(400, "the address or the token of the mail is invalid")
         letter = Letter(
             system.token_hex(8), LetterKind(asked["kind"]), asked["user"], address, token
@@ -254,6 +258,7 @@ class Letters:
             await self._standing.admit(user, account, generation, adds=True)
             await self._database.run(partial(self._welcome, user, addresses[user]), is_durable=True)
             self._has_news.set()
+        await self._moves.follow_all()
         expired = "DELETE FROM letters WHERE end_ms < ?", (started_ms - _GRACE_MS,)
         if await self._database.run(lambda db: db.execute(*expired).rowcount) or self._has_deleted:
             self._has_deleted = not await asyncio.to_thread(self._database.wipe_log)

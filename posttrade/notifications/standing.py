@@ -134,6 +134,10 @@ class Standing:
         ]
         return [row for _, found in answers for row in found]
 
+    async def address_digest(self, user: str) -> str:
+        """That of the address with which a user logs in, or "". Raises what `_ask` raises."""
+        return (await catalog.ADDRESS_OF.read(self._ask, EVERYBODY, user))[1]
+
     async def is_live(self, symbol: str) -> bool:
         """The partition that lists it answers, also while another is away."""
         asking = (

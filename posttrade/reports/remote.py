@@ -21,8 +21,10 @@ ALERTS_PATH: Final = "/operators/alerts/"
 NOTIFICATIONS_PATH: Final = "/operators/notifications/"
 CUSTOMERS_PATH: Final = "/operators/customers/"
 GAPS_PATH: Final = "/operators/gaps/"
+ADDRESSES_PATH: Final = "/operators/addresses/"
 _SWITCHED_OFF: Final = {
     CUSTOMERS_PATH: "it runs without [signup], or an earlier release: restart it",
+    ADDRESSES_PATH: "it runs without [signup], or an earlier release: restart it",
     GAPS_PATH: "it runs an earlier release: restart it with this one",
     PATH: "its reporting store is disabled: see store.enabled",
     ALERTS_PATH: "its surveillance is disabled: see surveillance.enabled",

@@ -26,10 +26,12 @@ from replicated_exchange.exchange.commands.options import Failed
 from replicated_exchange.exchange.commands.users.users import named_rows, user_rows
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.erasure import Erasure, read_marks
+from replicated_exchange.exchange.output import counted
 from replicated_exchange.exchange.personal_data import PersonalData, PersonalDataError
 from replicated_exchange.gateway.operations.described import described
 from replicated_exchange.oms.operators.outcomes import Outcome
 from replicated_exchange.oms.queries import catalog
+from replicated_exchange.oms.state.users import web_session
 from replicated_exchange.posttrade.exports.records import ROLES
 from replicated_exchange.posttrade.exports.short_codes import ERASED, KINDS_OF_PERSONS, Entry
 from replicated_exchange.posttrade.notifications.erasure import ErasedUser
@@ -100,7 +102,23 @@ class Search:
         others = {each["account"] for each in self.users} | self._accounts_using(self.entries)
         for account in sorted(others - {"", *self.accounts}):
             found += evidence_held(config, self._kyc_of(account), keeps_reported=keeps_reported)
+            found += self._abandoned_orders(account)
         return found
+
+    def _abandoned_orders(self, account: str) -> list[str]:
+        """Orders of the page and of API keys must not outlast the last user who can cancel them."""
+        config, erased = self._config, {each["name"] for each in self.users}
+        traders = {each["name"] for each in user_rows(config, account) if each["role"] == "trader"}
+        if not traders or traders - erased:
+            return []
+        values = "", "", web_session(account), "", 0, "", 0, 1
+        pages = (ask(each, catalog.OPEN_ORDERS, *values) for each in config.all_partitions())
+        orders = sum(each["total"] or 0 for each in pages)
+        return [
+            f"{account} has {counted(orders, 'open order')} that no user could cancel afterwards: "
+            f"first run `exchange accounts close {account}` for a paper account, or "
+            f"`exchange risk kill-switch --session {web_session(account)}`"
+        ] * bool(orders)
 
     def _kyc_of(self, account: str) -> answers.KycRecord:
         if account not in self._kyc:

@@ -103,6 +103,7 @@ def owner_must_stay(
     if kyc["state"] not in ENDED and not held:
         held.append(
             f"{account} is {kyc['state']}, and its KYC data must be kept: "
-            f"`exchange compliance kyc set {account} account-closed` comes first"
+            f"`exchange compliance kyc set {account} account-closed` comes first, or for a paper "
+            f"account `exchange accounts close {account}`"
         )
     return held + open_business(config, account)

@@ -52,6 +52,7 @@ from replicated_exchange.oms.commands import (
     AddInvitations,
     CommandKind,
     RevokeInvitation,
+    SetMaxResets,
     SetSignupRules,
     SetUserAddress,
     as_tuples,
@@ -59,6 +60,7 @@ from replicated_exchange.oms.commands import (
 from replicated_exchange.oms.operators.signup import INVITATIONS_TOGETHER
 from replicated_exchange.oms.price import format_exactly
 from replicated_exchange.oms.queries import catalog
+from replicated_exchange.oms.state.paper_accounts import RESETS_MAX
 from replicated_exchange.oms.state.signups import (
     INVITATIONS_MAX,
     SignupMode,
@@ -72,6 +74,7 @@ if TYPE_CHECKING:
     from replicated_exchange.oms import answers
 
 _DAY_S: Final = 86_400
+_SILENCE_S: Final = 10.0
 _MODES: Final[dict[int, str]] = {
     SignupMode.CLOSED: "sign-up is closed",
     SignupMode.INVITATION: "sign-up needs an invitation code",
@@ -119,6 +122,7 @@ def show(config: Config) -> None:
         "type": AccountType(rules.account_type).name.lower(),
         "cash": format_exactly(rules.cash).replace(",", ""),
         "allow_payouts": rules.allows_payouts,
+        "max_resets": str(facts.get("max_resets", 0)),
         "firm": rules.firm or None,
         "max_order_quantity": str(rules.max_order_quantity),
         "order_value_limit": format_exactly(rules.max_order_value).replace(",", ""),
@@ -151,6 +155,20 @@ def close(config: Config) -> None:
         closed = rules._replace(mode=int(SignupMode.CLOSED))
         act_or_fail(config, SetSignupRules(CommandKind.SET_SIGNUP_RULES, *closed))
     report({"mode": "closed"}, _MODES[SignupMode.CLOSED])
+
+
+@acting_verb(signup, "resets", "exchange users signup resets 3")
+@click.argument("count", type=click.IntRange(0, RESETS_MAX))
+def resets(config: Config, count: int) -> None:
+    """Let each customer reset a paper account COUNT times in all.
+
+    A reset cancels the orders, removes the shares, and restores the opening cash. With 0, as in a
+    new exchange, nobody can reset.
+    """
+    act_or_fail(config, SetMaxResets(CommandKind.SET_MAX_RESETS, count))
+    report({"max_resets": count}, f"each paper account can be reset {counted(count, 'time')}")
+    if count:
+        warn("play money can be lost in trades: allow no resets where any account holds real money")
 
 
 @acting_verb(signup, "invite", "exchange users signup invite --uses 30 --note 'course of May'")
@@ -327,13 +345,38 @@ def find(config: Config, address: str) -> None:
 def set_address(config: Config, name: str, address: str, new_key: bool) -> None:
     """Let the user NAME log in and reset the password with a mail ADDRESS.
 
-    It replaces the user's address, and is not confirmed by mail. Run it on the machine of the
-    post-trade process or of a web gateway.
+    It replaces the user's address, and is not confirmed by mail. Notifications move to the new
+    address, and both addresses get a mail. Run it on the machine of the post-trade process or of a
+    web gateway.
     """
     is_first = not ask(config, catalog.SIGNUPS)["key_id"]
     key_id, *digests = _digests(config, address, takes_any_key=new_key or is_first)
     if not key_id:
         raise Failed(f"there is no {config.data_dir}: run this on the machine of a web gateway")
+    moves = config.signup.is_enabled and not (new_key or is_first)
+    if moves and (problem := _announce_move(config, name, address)):
+        raise Failed(
+            f"nothing was changed, because mail would still go to the old address: {problem}"
+        )
     kind = CommandKind.SET_USER_ADDRESS
     act_or_fail(config, SetUserAddress(kind, name, key_id, as_tuples(digests), new_key))
-    report({"user": name}, f"{name} has this address now; its notifications stay as they are")
+    if moves and (problem := _announce_move(config, name, address)):
+        warn(f"the notifications move when the post-trade process is back: {problem}")
+    report({"user": name}, f"{name} has this address now")
+
+
+def _announce_move(config: Config, name: str, address: str) -> str:
+    """Let the post-trade process follow a change of address. Return the problem, or ""."""
+    from replicated_exchange.cluster.access import OPERATOR
+    from replicated_exchange.exchange.records.store_reader import operators_port
+    from replicated_exchange.posttrade.consumer import Unavailable
+    from replicated_exchange.posttrade.reports import remote
+
+    if (port := operators_port(config, OPERATOR)) is None:
+        return "this machine lacks DATA/web-logins.key, which admits it to the post-trade process"
+    move = {"user": name, "address": address.strip()}
+    try:
+        list(remote.ask(port, "move", move, _SILENCE_S, remote.ADDRESSES_PATH))
+    except Unavailable as error:
+        return str(error)
+    return ""

@@ -199,7 +199,7 @@ function Fills({ rows }) {
 }
 
 /** @param {{rows: Holding[]}} props */
-function Positions({ rows }) {
+export function Positions({ rows }) {
   /** @param {Holding} holding */
   const cells = (holding) => {
     const { symbol, quantity, avgPrice, mark } = holding;
@@ -211,7 +211,7 @@ function Positions({ rows }) {
     return [
       symbolCell(symbol),
       html`<span class=${quantity > 0 ? "up" : "down"}>${quantity > 0 ? "Long" : "Short"}</span>`,
-      countText(quantity).replace("-", "−"),
+      html`<span data-cost=${priceText(avgPrice)}>${countText(quantity).replace("-", "−")}</span>`,
       priceText(avgPrice),
       html`<${LastPrice} symbol=${symbol} />`,
       priceText(mark),
@@ -222,7 +222,7 @@ function Positions({ rows }) {
   };
   return html`
     <${Table} caption="Positions, valued at the exchange's marks" rows=${rows} cells=${cells} keyOf=${(/** @type {Holding} */ each) => each.symbol}
-      heads=${["Symbol", "~Side", "Quantity#", "Average cost#", "~Last#", "~Mark#", "~Value#", "Unrealized P&L#", "#"]} />
+      heads=${["Symbol", "~Side", "Quantity#", "~Average cost#", "~Last#", "~Mark#", "Value#", "Unrealized P&L#", "#"]} />
   `;
 }
 

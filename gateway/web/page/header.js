@@ -28,7 +28,7 @@ export function Header() {
     <header class=${`top ${stale ? "stale" : ""}`}>
       <h1 class="brand"><img src="icon.svg" alt="Exchange" width="18" height="18" /></h1>
       <nav class="views" aria-label="Views">
-        ${[["trading", "Trade"], ...(isTeam ? [["ranking", "Ranking"]] : []), ["status", "Status"]].map(([name, text]) => html`
+        ${[["trading", "Trade"], ["account", "Account"], ...(isTeam ? [["ranking", "Ranking"]] : []), ["status", "Status"]].map(([name, text]) => html`
           <button type="button" aria-current=${view === name ? "page" : undefined}
             onClick=${() => store.set({ view: name })}>${text}</button>
         `)}

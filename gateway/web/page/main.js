@@ -1,6 +1,8 @@
 /** Start of the page: the login, or the views of a user. */
 
 import { html, render, useEffect } from "./vendor/preact-htm.js";
+import { AddressConfirmation, useLinkHint } from "./account-dialogs.js";
+import { AccountView, MoneyStrip } from "./account.js";
 import { Blotter } from "./blotter.js";
 import { CandleChart } from "./candle-chart.js";
 import { conditionsOf, isStale } from "./conditions.js";
@@ -36,9 +38,10 @@ function Page() {
   const user = useStore(store, (state) => state.user);
   const reason = useStore(store, (state) => state.loginReason);
   const hasLink = useHasLink();
+  const linkHint = useLinkHint();
   if (user === undefined) return html`<p class="starting">Waiting for the exchange …</p>`;
   return html`
-    ${user === null || hasLink ? html`<${Entrance} reason=${reason} />`
+    ${user === null || hasLink ? html`<${Entrance} key=${linkHint} reason=${reason || linkHint} />`
       : user.pending ? html`<${PendingLogin} title=${APP_NAME} user=${user} resume=${resume} logOut=${logOut} />`
       : user.firm ? html`<${FirmDesk} user=${user} />` : html`<${Workspace} />`}
     <${Notices} />
@@ -65,11 +68,13 @@ function Workspace() {
   }, [symbol]);
   return html`
     <${Header} />
+    ${view !== "account" && html`<${MoneyStrip} />`}
     <${Conditions} />
     <${VerificationLink} />
     <${IndexStrip} />
     ${view === "status" ? html`<${Status} />` : view === "ranking" ? html`<${Ranking} />`
       : view === "notifications" ? html`<${Notifications} />`
+      : view === "account" ? html`<${AccountView} />`
       : view === "index" ? html`<${IndexView} />`
       : view === "downloads" ? html`<${Downloads} />` : html`
       <main class=${`workspace ${stale ? "stale" : ""}`} data-tab=${tab}>
@@ -95,6 +100,7 @@ function Workspace() {
     </footer>
     <${KeyList} />
     <${Question} />
+    <${AddressConfirmation} />
   `;
 }
 

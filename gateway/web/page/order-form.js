@@ -7,7 +7,7 @@ import { select } from "./market.js";
 import { notify } from "./notices.js";
 import { moneyText, priceText } from "./numbers.js";
 import { Problem, requestOf } from "./order-request.js";
-import { capacityOf, expectedPrice, inLots, priceField, quantityOf } from "./order-size.js";
+import { capacityOf, expectedPrice, inLots, priceField, quantityOf, suggestedShares } from "./order-size.js";
 import { fieldsOf, timesOfType } from "./order-terms.js";
 import { failureText, isOpen, orders } from "./orders.js";
 import { newName } from "./requests.js";
@@ -30,12 +30,24 @@ const PERCENT_STEP = 1_000;
  */
 export function editTicket(changes) {
   const { ticket } = store.state;
-  if (!ticket.isSending) store.set({ ticket: { ...ticket, review: null, problem: "", ...changes } });
+  if (!ticket.isSending) store.set({ ticket: { ...ticket, review: null, problem: "", ...chosen(changes) } });
+}
+
+/** A quantity that the user has chosen is never replaced. @param {Partial<Ticket>} fields */
+function chosen(fields) {
+  return "quantity" in fields ? { isSuggested: false, ...fields } : fields;
+}
+
+/** Give an untouched ticket a quantity that the account can buy. */
+export function suggestQuantity() {
+  const { ticket } = store.state;
+  const quantity = String(suggestedShares(store.state) ?? ticket.quantity);
+  if (ticket.isSuggested && !ticket.review && quantity !== ticket.quantity) editTicket({ quantity, isSuggested: true });
 }
 
 /** @param {Partial<Ticket>} fields */
 function showTicket(fields) {
-  store.set({ tab: "trade", view: "trading", ticket: { ...EMPTY_TICKET, ...fields } });
+  store.set({ tab: "trade", view: "trading", ticket: { ...EMPTY_TICKET, ...chosen(fields) } });
 }
 
 /**

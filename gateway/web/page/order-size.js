@@ -1,13 +1,14 @@
 /** The shares of an order: for an amount of money, or for a part of what the account can trade. */
 
 import { estimatedFee } from "./fees.js";
-import { priceText } from "./numbers.js";
+import { UNITS, priceText } from "./numbers.js";
 import { fieldsOf } from "./order-terms.js";
 import { typedAmount, typedCount, typedPrice } from "./typed-numbers.js";
 
 /** @typedef {import("./state.js").State} State */
 
 const BASIS_POINTS = 10_000;
+const SUGGESTED_SHARES = [100, 50, 20, 10, 5, 2, 1];
 
 /**
  * The text of the price field.
@@ -109,7 +110,7 @@ export function capacityOf(state) {
   const funds = portfolio.buyingPower ?? portfolio.cash; // a house account has no limit
   if (portfolio.buyingPower === null && funds <= 0) return null;
   // The exchange holds the highest price at which the order can trade, and the fee.
-  const band = Math.ceil((quotes[symbol]?.last ?? instrument.reference) * (1 + instrument.bandBps / BASIS_POINTS));
+  const band = bandEdge(state);
   const buysNow = isBuy && ticket.type === "MARKET" && !ticket.timeInForce.startsWith("AT_THE") && quotes[symbol]?.tradingState === "TRADING";
   let offered = 0;
   const lastOffer = buysNow ? book?.asks.find((level) => level.price < band && (offered += level.quantity) * level.price >= funds) : undefined;
@@ -117,6 +118,36 @@ export function capacityOf(state) {
   const plain = Math.floor(funds / price);
   const fee = fees && plain > 0 ? Math.max(0, estimatedFee(fees, "REMOVED", plain, plain * price)) : 0;
   return { of: portfolio.buyingPower === null ? "cash" : "buying power", shares: Math.max(0, inLots((funds - fee) / price, instrument.lot)) };
+}
+
+/**
+ * The upper edge of the price band, at which the exchange counts an order without a limit; 0: unknown.
+ * @param {State} state
+ */
+export function bandEdge({ instruments, quotes, symbol }) {
+  const instrument = instruments.get(symbol);
+  return instrument ? Math.ceil((quotes[symbol]?.last ?? instrument.reference) * (1 + instrument.bandBps / BASIS_POINTS)) : 0;
+}
+
+/**
+ * The account's limit on the value of one order.
+ * @param {State} state
+ */
+export function valueLimit({ status }) {
+  return Number(status?.maxOrderValue ?? Infinity) * UNITS;
+}
+
+/**
+ * A round quantity that passes the buying power and the limits for one order at any price in the band.
+ * @param {State} state
+ */
+export function suggestedShares(state) {
+  const { instruments, symbol, portfolio, status } = state;
+  const lot = instruments.get(symbol)?.lot;
+  if (!lot || !status) return null;
+  const funds = (status.isCounted ? portfolio?.buyingPower : null) ?? Infinity;
+  const most = Math.min(Math.min(funds, valueLimit(state)) / bandEdge(state), status.maxOrderQuantity ?? Infinity);
+  return Math.max(lot, inLots(SUGGESTED_SHARES.find((each) => each <= most) ?? 0, lot));
 }
 
 /**

@@ -1,7 +1,7 @@
 /** The ranking of a competition's teams, or of the customers of one invitation code. */
 
 import { html, useEffect, useState } from "./vendor/preact-htm.js";
-import { countText, direction, moneyText, toUnits } from "./numbers.js";
+import { countText, countedText, direction, moneyText, toUnits } from "./numbers.js";
 import { messageOf, requestOnce } from "./requests.js";
 import { store } from "./state.js";
 import { useStore } from "./store.js";
@@ -13,7 +13,7 @@ const TICK_MS = 250;
 const LAST_S = 60;
 
 /**
- * @typedef {{rank: number, team: string, result: string, returnPercent: string | null, value: string, isOwn: boolean}} Team
+ * @typedef {{rank: number, team: string, result: string, returnPercent: string | null, value: string, isOwn: boolean, resets?: number}} Team
  * @typedef {{round: number | null, rounds: number[], started: string | null, ended: string | null, total: number,
  *   own: Team | null, teams: Team[], isOfCode?: boolean}} Standings
  */
@@ -76,11 +76,11 @@ function signed(amount) {
 }
 
 /** @param {Team} team */
-function cells({ rank, team, result, returnPercent, value, isOwn }) {
+function cells({ rank, team, result, returnPercent, value, isOwn, resets }) {
   return [
     countText(rank),
     isOwn ? html`<strong class="own-team"><bdi>${team}</bdi> (you)</strong>` : html`<bdi>${team}</bdi>`,
-    signed(result),
+    html`${resets && html`<small>after ${countedText(resets, "reset")} </small>`}${signed(result)}`,
     returnPercent === null ? "" : `${returnPercent.replace("-", "−")} %`,
     moneyText(toUnits(value) ?? 0),
   ];

@@ -32,7 +32,7 @@ import { savedTheme } from "./theme.js";
  * @typedef {{user: string, hasLeader: boolean, hasMarketData: boolean, isCounted: boolean | null,
  *   instruments: number | null, restrictions: Restriction[], isDiskNearlyFull: boolean | null,
  *   instrument: {symbol: string, state: string, reason: string, isHeld: boolean, until?: string} | null,
- *   verification: string | null,
+ *   verification: string | null, maxOrderQuantity: number | null, maxOrderValue: string | null,
  *   round: {number: number, isOver: boolean, ends: string | null, remainingMs: number | null} | null,
  *   closeOuts: {symbol: string, lacking: number, date: string, isRestricted: boolean}[],
  *   partition?: number, partitions?: number, missingPartitions?: number[],
@@ -55,7 +55,7 @@ import { savedTheme } from "./theme.js";
 /**
  * The fields of the ticket, as typed. A `price` of null stands for the best price of the ticket's
  * side, so market data never writes into a ticket. `changes` is the order that it changes.
- * @typedef {{side: "BUY" | "SELL", type: string, timeInForce: string, quantity: string,
+ * @typedef {{side: "BUY" | "SELL", type: string, timeInForce: string, quantity: string, isSuggested: boolean,
  *   byAmount: boolean, amount: string, price: string | null, stopPrice: string, trailAmount: string,
  *   byPercent: boolean, peg: string, pegOffset: string, pegLimit: string, expiry: string, changes: Order | null,
  *   review: Review | null, isSending: boolean, problem: string} & typeof NO_CONDITIONS} Ticket
@@ -70,7 +70,7 @@ export const NO_CONDITIONS = {
 
 /** @type {Ticket} */
 export const EMPTY_TICKET = {
-  side: "BUY", type: "LIMIT", timeInForce: "DAY", quantity: "100", byAmount: false, amount: "",
+  side: "BUY", type: "LIMIT", timeInForce: "DAY", quantity: "100", isSuggested: true, byAmount: false, amount: "",
   price: null, stopPrice: "", trailAmount: "", byPercent: false, peg: "PRIMARY", pegOffset: "", pegLimit: "", expiry: "",
   ...NO_CONDITIONS, changes: null, review: null, isSending: false, problem: "",
 };
@@ -80,8 +80,8 @@ export const EMPTY_TICKET = {
  * @param {Ticket} ticket
  */
 export function lastingFields(ticket) {
-  const { side, type, timeInForce, expiry, quantity, byAmount, amount } = ticket.changes ? EMPTY_TICKET : ticket;
-  return { side, type, timeInForce, expiry, quantity, byAmount, amount };
+  const { side, type, timeInForce, expiry, quantity, isSuggested, byAmount, amount } = ticket.changes ? EMPTY_TICKET : ticket;
+  return { side, type, timeInForce, expiry, quantity, isSuggested, byAmount, amount };
 }
 
 /** @type {List<any>} */

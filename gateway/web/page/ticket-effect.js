@@ -1,9 +1,10 @@
 /** The lines below the fields of the ticket: what the order would do, and what the account has. */
 
-import { html } from "./vendor/preact-htm.js";
+import { html, useLayoutEffect } from "./vendor/preact-htm.js";
 import { estimatedFee, feeText, hasFees } from "./fees.js";
 import { countText, moneyText, priceText } from "./numbers.js";
-import { expectedPrice, limitOf, quantityOf, tradesNow } from "./order-size.js";
+import { suggestQuantity } from "./order-form.js";
+import { bandEdge, expectedPrice, inLots, limitOf, quantityOf, tradesNow, valueLimit } from "./order-size.js";
 import { fieldsOf } from "./order-terms.js";
 import { rests } from "./orders.js";
 import { store } from "./state.js";
@@ -40,6 +41,8 @@ function restPrice(state) {
 export function Effect() {
   const state = useStore(store, (all) => all);
   const { ticket, book, quotes, symbol, portfolio, status, fees } = state;
+  // Once for each instrument and new ticket, so the quantity does not move with the market.
+  useLayoutEffect(suggestQuantity, [symbol, ticket.isSuggested, !quotes[symbol], !portfolio, !status]);
   const fields = fieldsOf(ticket);
   const isBuy = ticket.side === "BUY";
   const quantity = quantityOf(state) ?? 0;
@@ -72,6 +75,22 @@ export function Effect() {
         <div><dt>Buying power</dt><dd>${portfolio.buyingPower === null ? "no limit" : moneyText(portfolio.buyingPower && Math.floor(portfolio.buyingPower / 100) * 100)}</dd></div>
       `}
     </dl>
+    ${limitNote(state, quantity)}
+  `;
+}
+
+/**
+ * Why the exchange will refuse an order whose cost may look small enough.
+ * @param {import("./state.js").State} state
+ * @param {number} quantity
+ */
+function limitNote(state, quantity) {
+  const [limit, most, instrument] = [limitOf(state), valueLimit(state), state.instruments.get(state.symbol)];
+  const price = limit ?? (fieldsOf(state.ticket).price ? 0 : Math.max(bandEdge(state), expectedPrice(state) ?? 0));
+  if (!instrument || quantity * price <= most || (state.ticket.byAmount && limit === null)) return null;
+  const band = ` Without a limit price, it counts at the top of the price band, ${instrument.bandBps / 100} % above the last price.`;
+  return html`
+    <p class="band-note">One order may be worth ${moneyText(most)}.${limit === null && band} That allows ${countText(inLots(most / price, instrument.lot))} shares.</p>
   `;
 }
 

@@ -89,7 +89,8 @@ class TradingStatus(Struct):
     `hasMarketData` are null or empty. `isCounted`: the exchange counts cash and positions.
     `instruments` is their number. `isDiskNearlyFull`: the exchange rejects all new orders,
     because a node is short of room. `verification` is the state of the account's verification;
-    orders need ACTIVE. `round` is null unless the account is a team of a competition."""
+    orders need ACTIVE. `round` is null unless the account is a team of a competition.
+    `maxOrderQuantity` and `maxOrderValue` are the account's limits for one order."""
 
     user: str
     hasLeader: bool
@@ -103,6 +104,8 @@ class TradingStatus(Struct):
     closeOuts: list[CloseOut]
     verification: Verification | None = None
     round: RoundState | None = None
+    maxOrderQuantity: int | None = None
+    maxOrderValue: str | None = None
 
 
 class ClosesQuery(Struct, forbid_unknown_fields=True):
@@ -168,6 +171,7 @@ class TradingStatusHandlers:
         if symbol and instrument is None:
             detail = f"symbol {symbol!r} is not listed: GET /v1/instruments lists all"
             raise ApiError(Code.NOT_FOUND, detail)
+        limits = facts.get("order_limits")
         until = time_text(ends_ns) if (ends_ns := facts.get("pause_ends_ns")) else ""
         return TradingStatus(
             user=user.name,
@@ -185,6 +189,8 @@ class TradingStatusHandlers:
             ],
             verification=cast("Any", facts.get("verification", "ACTIVE")),
             round=_round_state(*own_round) if (own_round := facts.get("round")) else None,
+            maxOrderQuantity=limits[0] if limits else None,
+            maxOrderValue=price_text(limits[1]) if limits else None,
         )
 
     async def closes(self, call: Call) -> CloseList:

@@ -36,9 +36,10 @@ class RankingQuery(Struct, forbid_unknown_fields=True):
     limit: Annotated[int, Meta(ge=1, le=TEAMS_MAX)] = TEAMS_MAX
 
 
-class TeamResult(Struct):
+class TeamResult(Struct, omit_defaults=True):
     """`result` is the change of the account's `value` since the start of the round, without
-    deposits and withdrawals. Teams whose results are equal to the cent have the same `rank`."""
+    deposits and withdrawals. Teams whose results are equal to the cent have the same `rank`.
+    After `resets` of a paper account, the result counts from the last one."""
 
     rank: int
     team: str
@@ -46,6 +47,7 @@ class TeamResult(Struct):
     returnPercent: str | None
     value: str
     isOwn: bool
+    resets: int = 0
 
 
 class Ranking(Struct):
@@ -108,7 +110,7 @@ class RankingHandlers:
         teams, own = found.rows[: query.limit], None
         if account in found.by_account:
             place, row = found.by_account[account]
-            own = _result_of(row, is_own=True)
+            own = _result_of(row, found.rows[place].resets, is_own=True)
             if place < len(teams):
                 teams[place] = own
         facts = found.facts
@@ -160,7 +162,9 @@ class RankingHandlers:
             return None
         rows = ranked(facts["standings"])
         by_account = {row.account: (place, row) for place, row in enumerate(rows)}
-        return _Round(facts, frozenset(facts["accounts"]), [*map(_result_of, rows)], by_account)
+        resets = dict(zip(facts["accounts"], facts.get("resets", ()), strict=False))
+        results = [_result_of(row, resets.get(row.account, 0)) for row in rows]
+        return _Round(facts, frozenset(facts["accounts"]), results, by_account)
 
 
 def _away() -> ApiError:
@@ -168,7 +172,7 @@ def _away() -> ApiError:
     return ApiError(Code.EXCHANGE_AWAY, detail, headers={"Retry-After": "1"})
 
 
-def _result_of(row: Ranked, is_own: bool = False) -> TeamResult:
+def _result_of(row: Ranked, resets: int, is_own: bool = False) -> TeamResult:
     percent = None if row.return_bps is None else decimal_text(row.return_bps, 2, 2)
     result, value = money_text(row.result), money_text(row.value)
-    return TeamResult(row.rank, row.team, result, percent, value, is_own)
+    return TeamResult(row.rank, row.team, result, percent, value, is_own, resets)

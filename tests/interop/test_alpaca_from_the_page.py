@@ -1,0 +1,23 @@
+"""A new customer runs the program that the page shows with a key, against real processes."""
+
+from __future__ import annotations
+
+import asyncio
+
+import pytest
+from support.account_page import sign_up_and_trade
+from support.browser_lab import opened
+from support.signup_lab import signup_lab
+
+pytestmark = pytest.mark.interop
+pytest.importorskip("alpaca")
+
+
+async def test_the_program_of_a_new_key_trades(tmp_path):
+    async with signup_lab(tmp_path / "site") as site, opened(site.url) as page:
+
+        async def run(program, key_id, secret):
+            assert 'url_override="http://127.0.0.1:' in program
+            await asyncio.to_thread(exec, program, {})
+
+        await sign_up_and_trade(page, site, run)

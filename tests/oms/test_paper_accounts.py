@@ -1,0 +1,173 @@
+"""Resets and closings book only play money, and only for the account's owner."""
+
+from __future__ import annotations
+
+import pytest
+from operator_lab import Operators
+
+from replicated_exchange.exchange.lost_events import effects
+from replicated_exchange.oms.accounts.limits import AccountType, Scope, Status
+from replicated_exchange.oms.commands import CommandKind as Kind
+from replicated_exchange.oms.events import TradingState
+from replicated_exchange.oms.events.kyc import KycState
+from replicated_exchange.oms.events.users import TO_WEB_GATEWAYS
+from replicated_exchange.oms.queries.self_service import customer_facts
+from replicated_exchange.oms.state import bookings, cancels
+from replicated_exchange.oms.state.signups import SignupMode, SignupRules
+from replicated_exchange.oms.state.snapshots.invariants import check_invariants
+
+CASH, ANN, BUY, SELL = 10_000_0000, "C000000001", 1, 2
+RULES = SignupRules(int(SignupMode.OPEN), 9, int(AccountType.CASH), CASH, False, "", 500, 10**10)
+DEPOSIT = Kind.ADJUST_CASH, ANN, 5_0000
+
+
+class Site(Operators):
+    def __init__(self, rules=7, **changes):
+        super().__init__(1, rules=rules)
+        self.do(Kind.SET_SIGNUP_RULES, *RULES._replace(**changes))
+        self.do(Kind.SET_TRADING_STATE, "", int(TradingState.TRADING), "")
+        self.do(Kind.SIGN_UP, TO_WEB_GATEWAYS, "R", ANN, "key", b"a" * 16, b"a" * 16, b"", "hash")
+        if rules > 6:
+            self.do(Kind.SET_MAX_RESETS, 2)
+
+    def order(self, side, quantity, price=100_0000, session=f"web-{ANN}"):
+        self.do(1, session, 0, "", f"O{self.now_ns}", "AAPL", side, 2, 0, quantity, price)
+
+    def buy(self, quantity=10):
+        self.order(SELL, quantity, session="S")
+        self.order(BUY, quantity)
+
+    def own(self, kind, *values, user="c000000001"):
+        events = self.do(
+            kind, TO_WEB_GATEWAYS, user, self.state.users.get(user).generation, "R", *values
+        )
+        check_invariants(self.state)
+        return events
+
+    def facts(self, user="c000000001"):
+        return customer_facts(self.state, TO_WEB_GATEWAYS, user)
+
+    def held(self):
+        """Cash, shares and open orders."""
+        account = self.state.ledger.accounts[ANN]
+        shares = sum(each.quantity for each in account.positions.values())
+        return account.cash, shares, len(self.state.sessions[f"web-{ANN}"].open_orders)
+
+
+def test_each_reset_counts_once_up_to_the_limit():
+    site = Site()
+    for number in (1, 2):
+        site.buy()
+        site.order(SELL, 5, 105_0000)
+        assert site.own(Kind.RESET_OWN_ACCOUNT, number - 1) == []
+        assert site.held() == (9_000_0000, 10, 1)
+        site.own(Kind.RESET_OWN_ACCOUNT, number)
+        assert site.held() == (CASH, 0, 0)
+    assert site.own(Kind.RESET_OWN_ACCOUNT, 3) == []
+    assert "no reset left" in site.facts()["of_reset"]
+    assert "blocked" in site.act("ann", Kind.ADJUST_CASH, ANN, -1_0000).problem
+
+
+@pytest.mark.parametrize(
+    ("command", "cause"),
+    [
+        (DEPOSIT, "real money"),
+        ((Kind.ADJUST_POSITIONS, ((ANN, "INTC", 5, 0),)), "real money"),
+        ((Kind.TRANSFER_ASSETS, "LONG", ANN, 5_0000, "", 0, ""), "real money"),
+        ((Kind.BLOCK_PAYOUTS, ANN, False, ""), "real money"),
+        ((Kind.SET_STATUS, int(Scope.ACCOUNT), ANN, "", int(Status.REDUCING)), "is restricted"),
+        ((Kind.SET_KYC_STATES, ((ANN, int(KycState.AML_REVIEW)),)), "is restricted"),
+        ((Kind.ADD_USER, "bob2", ANN, 2, ("hash", "", b"")), "not the only trader"),
+        ((Kind.SET_USER_ROLE, ANN.lower(), 1, "", ""), "not the only trader"),
+    ],
+)
+def test_neither_is_possible_after(command, cause, monkeypatch):
+    monkeypatch.setattr(bookings, "REVERSIBLE_KEPT", 2)
+    site = Site()
+    site.buy()
+    assert site.facts()["of_reset"] == site.facts()["of_closing"] == ""
+    for each in (command, *[(Kind.ADJUST_CASH, "LONG", 1_0000)] * 2):
+        assert site.act("ann", *each).outcome == "carried out"
+    before = site.held()
+    assert site.own(Kind.RESET_OWN_ACCOUNT, 1) == site.own(Kind.CLOSE_OWN_ACCOUNT) == []
+    assert cause in site.facts()["of_reset"]
+    if cause == "real money":
+        assert "no paper account" in site.act("ann", Kind.CLOSE_ACCOUNT, ANN).problem
+    assert site.held() == before
+
+
+def test_a_deposit_under_rules_6_counts_too():
+    site = Site(rules=6)
+    assert site.facts()["is_paper"]
+    site.do(*DEPOSIT)
+    assert not site.facts()["is_paper"]
+    assert list(site.state.paper_accounts.rows()) == []
+
+
+def test_no_reset_pays_a_deficit():
+    site = Site(account_type=int(AccountType.MARGIN))
+    site.buy(190)
+    site.do(Kind.SET_MARK, "AAPL", 40_0000, True)
+    assert site.own(Kind.RESET_OWN_ACCOUNT, 1) == site.own(Kind.CLOSE_OWN_ACCOUNT) == []
+    site.do(Kind.SET_MARK, "AAPL", 55_0000, True)
+    assert ANN in site.state.ledger.calls.open
+    site.own(Kind.RESET_OWN_ACCOUNT, 1)
+    assert site.held() == (CASH, 0, 0)
+    assert ANN not in site.state.ledger.calls.open
+
+
+def test_a_member_decides_nothing_for_the_team():
+    site = Site()
+    site.do(Kind.ADD_TEAMS, 0, (), 1, (("Bulls", "T1", "T1", "t1"),), ("",), ("K3",), (bytes(32),))
+    assert site.own(Kind.RESET_OWN_ACCOUNT, 1, user="t1") == []
+    assert site.own(Kind.CLOSE_OWN_ACCOUNT, user="t1") == []
+    assert "belongs to a team" in site.facts("t1")["of_closing"]
+
+
+@pytest.mark.parametrize(
+    ("command", "cash"), [((Kind.RESET_OWN_ACCOUNT, 1), CASH), ((Kind.CLOSE_OWN_ACCOUNT,), 0)]
+)
+def test_nothing_is_booked_before_the_last_cancel(command, cash, monkeypatch):
+    monkeypatch.setattr(cancels, "CANCELED_TOGETHER", 3)
+    site = Site()
+    site.buy()
+    for _ in range(5):
+        site.order(SELL, 1, 105_0000)
+    site.own(*command)
+    assert site.held() == (9_000_0000, 10, 2)
+    site.own(*command)
+    assert site.held() == (cash, 0, 0)
+
+
+def test_an_account_for_real_money_closes_once_it_is_empty():
+    site = Site(cash=0)
+    assert "need paper accounts" in site.act("ann", Kind.SET_MAX_RESETS, 1).problem
+    site.do(*DEPOSIT)
+    assert site.own(Kind.CLOSE_OWN_ACCOUNT) == []
+    site.do(Kind.ADJUST_CASH, ANN, -5_0000)
+    site.own(Kind.CLOSE_OWN_ACCOUNT)
+    assert site.facts()["is_closed"]
+
+
+def test_more_resets_and_a_closing_take_two_operators():
+    site = Site()
+    site.do(Kind.SET_APPROVALS, 2)
+    site.agree(Kind.SET_MAX_RESETS, 3)
+    assert site.act("ann", Kind.SET_MAX_RESETS, 0).outcome == "carried out"
+    assert site.own(Kind.RESET_OWN_ACCOUNT, 1) == []
+    site.agree(Kind.CLOSE_ACCOUNT, ANN)
+    assert site.held() == (0, 0, 0)
+
+
+def test_a_restore_repeats_a_revocation_and_a_closing_but_books_no_play_money():
+    site = Site()
+    site.buy()
+    site.own(Kind.ADD_OWN_KEY, "K1", 0, bytes(32))
+    lost = site.own(Kind.REVOKE_OWN_KEY, "K1") + site.own(Kind.RESET_OWN_ACCOUNT, 1)
+    lost += site.own(Kind.CLOSE_OWN_ACCOUNT)
+    kept = (each for each in lost if each[0] in effects.KINDS and effects.matters(each))
+    found = [effects.Found(number, number, each) for number, each in enumerate(kept, 1)]
+    assert [each.command for each in effects.items_in(found, lambda _: True)] == [
+        (Kind.REVOKE_USER_KEY, "K1"),
+        (Kind.SET_KYC_STATES, ((ANN, KycState.ACCOUNT_CLOSED),)),
+    ]
