@@ -6,10 +6,9 @@ from __future__ import annotations
 import json
 import sqlite3
 from collections.abc import Callable
+from contextlib import suppress
 from functools import partial
-from typing import Annotated, Any
-
-import msgspec
+from typing import Any, NamedTuple
 
 from replicated_exchange.cluster.server.http_library import web
 from replicated_exchange.oms.queries.cohorts import CUSTOMERS_PER_PAGE
@@ -21,12 +20,24 @@ from replicated_exchange.posttrade.reports.remote import CUSTOMERS_PATH
 from replicated_exchange.protocols.mail_addresses import keyed_digest
 
 
-class _Question(msgspec.Struct, forbid_unknown_fields=True):
+class _Question(NamedTuple):
     """Asks for the address behind the digest of each user, and for the digest of `address`."""
 
     key_id: str
-    digests: Annotated[dict[str, str], msgspec.Meta(max_length=CUSTOMERS_PER_PAGE)] = {}
+    digests: dict[str, str] = {}
     address: str = ""
+
+
+def _question_in(body: bytes) -> _Question:
+    with suppress(ValueError, TypeError, AttributeError):
+        asked = _Question(**json.loads(body))
+        texts = asked.key_id, asked.address, *asked.digests, *asked.digests.values()
+        if all(map(str.isascii, texts)) and len(asked.digests) <= CUSTOMERS_PER_PAGE:
+            return asked
+    most = CUSTOMERS_PER_PAGE
+    raise Refusal(
+        400, f"the body is a JSON object with key_id, and address or up to {most} digests"
+    )
 
 
 def address_routes(database: Database) -> list[PortRoute]:
@@ -41,10 +52,7 @@ def address_routes(database: Database) -> list[PortRoute]:
 
     async def for_operator(request: web.Request) -> web.Response:
         """The answer has the form that posttrade/reports/remote.py reads."""
-        try:
-            asked = msgspec.json.decode(await request.read(), type=_Question)
-        except msgspec.DecodeError as error:
-            raise Refusal(400, f"the question is invalid: {error}") from error
+        asked = _question_in(await request.read())
         found = json.dumps([await read(partial(_answer, asked))])
         return web.Response(text=f"{found}\n{{}}\n", content_type="application/x-ndjson")
 

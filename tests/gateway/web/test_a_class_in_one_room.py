@@ -161,7 +161,11 @@ async def test_only_the_staff_reads_addresses_and_the_access_log_has_it(lab):
 
 async def test_an_address_and_a_password_may_have_an_umlaut(lab):
     site, desk = lab
-    token = await site.token("jo@xn--mller-kva.example", invitation=(await new_code(desk))["code"])
+    (made,) = (await site.web.verb("users", "signup", "invite", "--uses", "2", "--ranking"))[
+        "invitations"
+    ]
+    assert (await desk.ask("vera", "GET", AT)).body["invitations"][-1]["has_ranking"]
+    token = await site.token("jo@xn--mller-kva.example", invitation=made["code"])
     for password, status in ("12345678", 422), ("Passwört123", 200):
         done = await site.post("/v1/signup/confirm", token=token, password=password)
         assert done.status == status
@@ -206,3 +210,15 @@ async def test_a_code_needs_four_eyes_and_its_revocation_two(plain_lab):
         ended = await desk.ask(name, "POST", f"{AT}/revocations", reason | {"id": made["id"]})
         assert ended.status == status
     assert not await admits()
+
+
+async def test_with_partitions_there_are_codes_and_customers_but_no_ranking(tmp_path):
+    async with course(tmp_path, partitions=2) as (site, desk):
+        terms = {"uses": 2, "reason": "a course"}
+        refused = await desk.ask("olga", "POST", f"{AT}/codes", terms | {"ranking": True})
+        assert "without a ranking" in refused.body["detail"]
+        made = (await desk.ask("olga", "POST", f"{AT}/codes", terms)).body
+        await site.customer(email := "gil@uni.example", invitation=made["code"])
+        await site.inbox.next_mail(email, "Welcome")
+        (row,) = (await desk.ask("olga", "GET", f"{AT}/addresses")).body["customers"]
+        assert (row["email"], row["code_id"], row["value"]) == (email, made["id"], None)

@@ -92,7 +92,7 @@ async def test_a_new_password_ends_all_logins_and_keeps_the_keys(site: Site) -> 
         ({"password": "a guess"}, Code.NOT_THE_PASSWORD),
         ({"newPassword": "short"}, Code.INVALID_FIELD),
         ({"newPassword": "x" * 129}, Code.INVALID_FIELD),
-        ({"newPassword": "pass\u00e9 word"}, Code.INVALID_FIELD),
+        ({"newPassword": "with a\ttab"}, Code.INVALID_FIELD),
         ({"user": "ann"}, Code.INVALID_FIELD),
     ):
         refused = await lab.ask(

@@ -225,7 +225,7 @@ async def test_bad_input_is_refused_with_its_cause(site, path, body, status, cau
 
 
 async def test_the_page_of_another_site_cannot_log_a_browser_in(site):
-    body = {"token": await site.token("gus@example.test"), "password": "pässword"}
+    body = {"token": await site.token("gus@example.test"), "password": "with a\ttab"}
     foreign = {"Origin": "https://evil.example"}
     refused = await site.web.ask(None, "POST", "/v1/signup/confirm", body, headers=foreign)
     assert refused.body["code"] == Code.FOREIGN_PAGE
