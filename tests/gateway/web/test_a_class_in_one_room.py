@@ -14,7 +14,7 @@ import pytest
 from support.course_lab import AT, ORDER, course, new_code
 from support.embedded import entered
 from support.signup_lab import PASSWORD
-from support.web_lab import web_lab
+from support.web_lab import Key, web_lab
 
 from replicated_exchange.cluster.server.admission.delays import Delays
 from replicated_exchange.exchange.certificates import make_certificates
@@ -61,8 +61,13 @@ async def test_sixty_students_sign_up_and_start_their_bots(tmp_path, monkeypatch
         await post("/v1/login", 200, user=email, password=PASSWORD)
         stream = await stack.enter_async_context(browser.ws_connect("/v1/stream"))
         await stream.send_json({"action": "subscribe", "orders": {"after": 0}})
+        key = await post("/v1/keys", 201)
+        headers = Key(email, key["keyId"], key["secret"], "").headers
+        bot = await stack.enter_async_context(aiohttp.ClientSession(site.url, headers=headers))
+        await stack.enter_async_context(bot.ws_connect("/v1/stream"))
         await together.wait()
-        await post("/v1/orders", 201, **ORDER, clientOrderId="first")
+        async with bot.post("/v1/orders", json=ORDER | {"clientOrderId": "first"}) as placed:
+            assert placed.status == 201, await placed.text()
         while '"first"' not in await stream.receive_str():
             pass
         await site.inbox.next_mail(email, "Welcome")
@@ -80,6 +85,7 @@ async def test_sixty_students_sign_up_and_start_their_bots(tmp_path, monkeypatch
     for row in listed.body["customers"]:
         ranking = json.loads(text := rankings[row["email"]])
         assert (ranking["total"], ranking["own"]["team"]) == (60, row["alias"])
+        assert row["keys"] == 1
         assert "@" not in text
         assert row["user"] not in text.lower()
 
