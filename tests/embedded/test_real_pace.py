@@ -78,6 +78,30 @@ def test_simulated_traders_and_a_new_leader_continue_after_a_night():
         assert f"{quote.time:%F %H}" == "2019-03-05 15"
 
 
+def test_market_data_and_a_spare_send_with_the_time_of_their_clients():
+    async def clients(exchange):
+        books, reports = asyncio.Queue(), asyncio.Queue()
+        first, spare = exchange.fix_addresses
+        orders = FixClient(first, "CLIENT1", lambda m, _: reports.put_nowait(m), spare=spare)
+        address = exchange.address("fix_market_data")
+        data = FixClient(address, "MD1", lambda m, _: books.put_nowait(m), reset_numbers=True)
+        await asyncio.gather(orders.start(), data.start())
+        orders.send("D", new_order_single("A", "AAPL", "2", 10, "100.00", time_in_force="1"))
+        assert (await reports.get()).get(39) == "0"
+        await asyncio.to_thread(exchange.jump_to, "09:31")
+        data.send("V", [(262, "a"), (263, 0), (264, 0), (267, 1), (269, 1), (146, 1), (55, "AAPL")])
+        assert ((await books.get()).get(271), data.disconnects, orders.disconnects) == ("10", 0, 0)
+        exchange.kill("gateway-fix" if exchange.fix_address == first else "gateway-fix-spare")
+        exchange.trader("ACC2").buy("AAPL", 10, "100.00")
+        while (fill := await reports.get()).get(39) != "2":
+            pass
+        assert fill.get(122) <= fill.get(52) < fill.get(60)
+        await asyncio.gather(orders.stop(), data.stop())
+
+    with Exchange(start="2047-03-04T15:00", spares=True, **MARKET) as exchange:
+        asyncio.run(asyncio.wait_for(clients(exchange), 90))
+
+
 def test_an_address_warns_only_in_virtual_time():
     with Exchange(start="2027-03-01T10:00") as exchange, pytest.warns(match="real_pace=True"):
         assert exchange.web_url
