@@ -13,6 +13,7 @@ from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.tools.admin import Unreachable
 from replicated_exchange.exchange.commands.nodes import act_or_fail, ask_one, concerned, on_nodes
 from replicated_exchange.exchange.commands.options import (
+    ExitWith,
     Failed,
     Function,
     acting_verb,
@@ -266,7 +267,7 @@ def list_faults(config: Config, session: str | None) -> None:
     """Show the pending faults, and the last 20 of each session that have ended."""
     if session is None:
         sessions = system.run(_fix_faults(config, None))
-        with contextlib.suppress(Unreachable, Failed):  # FIX can be tested without a web gateway
+        with contextlib.suppress(Unreachable, ExitWith):  # FIX needs no web gateway
             sessions |= system.run(_web_faults(config))
     else:
         target = _find(config, session)

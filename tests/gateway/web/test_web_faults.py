@@ -173,3 +173,12 @@ def test_no_other_exchange_has_faults():
         with pytest.raises(CommandFailed, match="not a test exchange"):
             venue.provoke("reject", "ACC1")
         assert venue.trader().buy("AAPL", 1, "99.00").is_open
+
+
+def test_the_list_has_the_faults_of_fix_also_without_a_web_gateway():
+    with Exchange(start=START) as venue:
+        for name in ("CLIENT1", "ACC1"):
+            venue.provoke("reject", name)
+        assert [row["session"] for row in venue.provoke("list")] == ["CLIENT1", "web-ACC1"]
+        venue.kill("gateway-web-1")
+        assert [row["session"] for row in venue.provoke("list")] == ["CLIENT1"]
