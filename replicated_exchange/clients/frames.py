@@ -58,7 +58,7 @@ def _frame(kind: type[Row], rows: Collection[Row], index: str) -> Any:
     try:
         pandas = import_module("pandas")
     except ImportError as error:
-        raise ImportError("`df` needs pandas: install it with `pip install pandas`") from error
+        raise ImportError("`df` needs the package pandas: add it to this environment") from error
     columns = {
         name: pandas.Series([getattr(row, name) for row in rows], dtype=_DTYPES.get(hint, object))
         for name, hint in get_type_hints(kind).items()

@@ -57,5 +57,5 @@ def test_df_without_rows_has_the_same_columns(traded, method):
 def test_only_df_needs_pandas(traded, monkeypatch):
     monkeypatch.setitem(sys.modules, "pandas", None)
     fills = traded.trader().fills()
-    with pytest.raises(ImportError, match="pip install pandas"):
+    with pytest.raises(ImportError, match="needs the package pandas"):
         _ = fills.df

@@ -86,7 +86,7 @@ def test_an_exchange_leaves_nothing_behind(start, shared, recwarn, caplog, capsy
 def test_the_examples_of_the_manual_run(capsys):
     examples = re.findall(r"^```python\n(.*?)^```", PAGE.read_text(), re.DOTALL | re.MULTILINE)
     scripts = [each for each in examples if "pytest" not in each]
-    assert len(scripts) == 2
+    assert len(scripts) == 3
     for script in scripts:
         exec(script, {})  # noqa: S102
     assert "AAPL" in capsys.readouterr().out
