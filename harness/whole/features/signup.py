@@ -1,4 +1,5 @@
-"""Customers sign up, each twice, while a trading day ends and the leader loses its power."""
+"""Customers sign up, each twice, while a trading day ends and the leader loses its power.
+They reset and close their accounts in the same conditions."""
 
 from __future__ import annotations
 
@@ -14,7 +15,14 @@ from replicated_exchange.harness.local import wait_for
 from replicated_exchange.harness.whole.registry import after_rounds
 from replicated_exchange.harness.whole.world import PATIENCE_S, World
 from replicated_exchange.oms.accounts.limits import Limits
-from replicated_exchange.oms.commands import CommandKind, SetSignupRules, SignUp
+from replicated_exchange.oms.commands import (
+    CloseOwnAccount,
+    CommandKind,
+    ResetOwnAccount,
+    SetMaxResets,
+    SetSignupRules,
+    SignUp,
+)
 from replicated_exchange.oms.events.users import TO_WEB_GATEWAYS
 from replicated_exchange.oms.state.signups import DIGEST_BYTES, SignupMode, SignupRules
 from replicated_exchange.posttrade.store.connect import read_store
@@ -66,4 +74,29 @@ async def sign_customers_up(world: World) -> None:
     held = [(name, (await world.ask_nodes("account", name))["cash"]) for name, _ in expected]
     assert (held, (await world.ask_nodes("signups"))["accounts"]) == (expected, len(expected)), held
     await wait_for(in_the_ledger, "the ledger has the opening cash", PATIENCE_S)
+    await world.operate("clearing check")
+
+    for command in (rules._replace(cash=2 * _CASH), SetMaxResets(CommandKind.SET_MAX_RESETS, 3)):
+        await admin.submit_operator_command(
+            node_addresses(world.config), command, operator="operator"
+        )
+    expected = [(_NAMES[0], 2 * _CASH), (_NAMES[2], _CASH)]
+
+    async def reset_and_close() -> bool:
+        """As a gateway does, repeat both until they have taken effect."""
+        names = [each.lower() for each in _NAMES[:2]]
+        users = await world.ask_nodes("active_users", "*", *names)
+        first, second = ((TO_WEB_GATEWAYS, name, int(number), "R") for name, _, number in users)
+        for _ in range(2):
+            world.nodes.submit(ResetOwnAccount(CommandKind.RESET_OWN_ACCOUNT, *first, 1))
+            world.nodes.submit(CloseOwnAccount(CommandKind.CLOSE_OWN_ACCOUNT, *second))
+        await wait_for(lambda: not world.nodes.pending, "both are answered", PATIENCE_S)
+        return in_the_ledger()
+
+    await asyncio.gather(
+        wait_for(reset_and_close, "the ledger has the reset and the closing", PATIENCE_S),
+        kill_the_leader(),
+    )
+    facts = await world.ask_nodes("customer", TO_WEB_GATEWAYS, _NAMES[0].lower())
+    assert len(facts["resets_ns"]) == 1, facts
     await world.operate("clearing check")
