@@ -78,7 +78,14 @@ _MAKERS = {
     "alertId": "/v1/notifications/alerts",
 }
 """The route that makes the thing which a parameter names."""
-_OF_A_LOGIN = "/v1/password", "/v1/second-factor", "/v1/passkeys", "/v1/login/"
+_OF_A_LOGIN = (
+    "/v1/password",
+    "/v1/second-factor",
+    "/v1/passkeys",
+    "/v1/login/",
+    "/v1/keys",
+    "/v1/customer",
+)
 _HEADERS = "Exchange-Sequence", "Authorization", "Cookie", "Origin", "Range", "Content-Type"
 _WITHOUT_BODY = msgspec.defstruct(
     "Cancel",

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 from operator_lab import Operators
+from support.partitioned import Partitioned
 
 from replicated_exchange.exchange.lost_events import effects
 from replicated_exchange.oms.accounts.limits import AccountType, Scope, Status
@@ -171,3 +172,23 @@ def test_a_restore_repeats_a_revocation_and_a_closing_but_books_no_play_money():
         (Kind.REVOKE_USER_KEY, "K1"),
         (Kind.SET_KYC_STATES, ((ANN, KycState.ACCOUNT_CLOSED),)),
     ]
+
+
+@pytest.mark.parametrize("by_operator", [False, True])
+def test_with_partitions_a_closing_cancels_everywhere_and_books_nothing(by_operator):
+    exchange, session = Partitioned({}), f"web-{ANN}"
+    assert exchange.operate(0, Kind.SET_SIGNUP_RULES, *RULES) == ""
+    assert "one partition" in exchange.operate(0, Kind.SET_MAX_RESETS, 1)
+    exchange.apply(0, (Kind.SIGN_UP, TO_WEB_GATEWAYS, "R", ANN, "k", bytes(16), bytes(16), b"", ""))
+    exchange.relay()
+    exchange.order(session, "NVDA", BUY, 10, 99)
+    assert exchange.state(1).sessions[session].open_orders
+    if by_operator:
+        assert exchange.operate(0, Kind.CLOSE_ACCOUNT, ANN) == ""
+    else:
+        exchange.apply(0, (Kind.CLOSE_OWN_ACCOUNT, TO_WEB_GATEWAYS, ANN.lower(), 1, "R"))
+        exchange.relay()
+    exchange.order(session, "NVDA", BUY, 10, 99)
+    assert not exchange.state(1).sessions[session].open_orders
+    assert sum(exchange.cash(ANN)) == 10_000
+    exchange.check()

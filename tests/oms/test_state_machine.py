@@ -51,6 +51,7 @@ def test_a_handler_takes_exactly_the_fields_of_its_command(kind):
     may_end_with[180] = 1  # whether the list is reported
     may_end_with[32] = 1  # when another partition has ended its day
     may_end_with[94] = 1  # the cancels of lost kill switches
+    may_end_with[191] = 1  # whether the code has a ranking
     may_end_with[132] = 1  # the duration of the next round
     may_end_with |= {210: 1, 212: 1, 213: 2, 218: 2}  # round lots, depth, and a venue's CumQty
     extra = (0,) * (1 + may_end_with.get(kind, 0))

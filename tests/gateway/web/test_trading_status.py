@@ -32,6 +32,8 @@ def test_a_user_sees_the_statuses_that_apply_to_the_account_and_no_others(site: 
         "closeOuts": [],
         "verification": "ACTIVE",
         "round": None,
+        "maxOrderQuantity": 999_999,
+        "maxOrderValue": "100000000000.00",
     }
     system.run(site.lab.verb("kill-switch", "--session", "web-ACC1", "--status", "reducing"))
     system.run(site.lab.verb("kill-switch", "--account", "ACC1", "--symbol", "MSFT"))
