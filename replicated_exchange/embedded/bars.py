@@ -16,6 +16,7 @@ from replicated_exchange.cluster.machine import system
 from replicated_exchange.embedded.commands import Command
 from replicated_exchange.embedded.configuration import Members
 from replicated_exchange.embedded.services import Services
+from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.config.process_table import MARKET_DATA
 from replicated_exchange.exchange.config.simulated_traders import ACCOUNTS
 from replicated_exchange.exchange.output import listed
@@ -142,12 +143,7 @@ class BarMarket:
             bars = [series[place] for place in places]
             times = {}
             if series.length_s < DAY_S:
-                hours = span
-                if day.enabled:
-                    today = local_date(span.start, day.time_zone)
-                    ends = day.continuous, day.close
-                    hours = range(*(local_time_ns(today, each, day.time_zone) for each in ends))
-                bars = [e for e in bars if e.end_ns > hours.start and e.start_ns < hours.stop]
+                bars = _in_hours(services.config, bars) if bars and day.enabled else bars
                 traded = _traded_in_a_jump(bars, has_orders)
                 skipped[symbol] += (bar for bar in bars if bar not in traded)
                 times = {bar.start_ns: min(bar.end_ns, span.stop) for bar in traded}
@@ -175,6 +171,16 @@ class BarMarket:
                 if symbol in desks
             )
         )
+
+
+def _in_hours(config: Config, bars: Sequence[Bar]) -> list[Bar]:
+    """Those bars of one date that meet continuous trading or the closing auction."""
+    day = config.trading_day
+    today = local_date(bars[-1].start_ns, day.time_zone)
+    times = day.continuous, day.closing_auction or day.close, day.close
+    open_ns, call_ns, close_ns = (local_time_ns(today, each, day.time_zone) for each in times)
+    inside = (bar for bar in bars if bar.end_ns > open_ns and bar.start_ns < close_ns)
+    return [bar for bar in inside if bar.start_ns < call_ns or bar.end_ns >= close_ns]
 
 
 def _traded_in_a_jump(bars: Sequence[Bar], has_orders: bool) -> set[Bar]:

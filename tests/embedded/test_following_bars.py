@@ -17,6 +17,8 @@ from replicated_exchange.bars.shape import turning_points
 from replicated_exchange.embedded.exchange import CommandFailed
 from replicated_exchange.market.live.bar_path import BarPath
 
+pytestmark = pytest.mark.slow
+
 DAYS = {
     "2024-03-04": "200.00,203.00,199.00,202.00,4000000",
     "2024-03-05": "202.50,204.10,200.20,201.00,5000001",
@@ -127,6 +129,25 @@ def test_minute_bars_survive_a_killed_leader_and_a_jump(tmp_path: Path) -> None:
         assert candles(exchange, "1d") == [joined(rows)]
         exchange.run("backup", tmp_path / "backup")
         exchange.run("recovery verify", tmp_path / "backup")
+
+
+def test_minute_bars_meet_the_auctions_of_a_schedule(tmp_path: Path) -> None:
+    rows = [*(by_time := minutes(390)).values()]
+    path = file_of(tmp_path, by_time)
+    with Exchange(bars=path, start="2024-03-04T06:00", settings=SCHEDULE) as exchange:
+        exchange.jump_to("17:00")
+        auction = ",".join([rows[-1].split(",")[3]] * 4 + ["9000"])
+        assert candles(exchange, "1m") == [*rows[:380], auction]
+
+
+def test_the_night_of_a_schedule_uses_up_no_bars(tmp_path: Path) -> None:
+    options = f"--bars {file_of(tmp_path)} --from 2024-03-06"
+    with Exchange(start="2027-03-01T15:49:35", settings=SCHEDULE, traders=options) as exchange:
+        exchange.advance(seconds=25)
+        exchange.jump_to("09:29:58")
+        exchange.advance(seconds=6)
+        *ended, running = candles(exchange, "1m")
+        assert (ended, running[:6]) == (ROWS[:3], "161.00")
 
 
 def test_a_jump_fills_an_order_in_the_minute_that_reaches_it(tmp_path: Path) -> None:

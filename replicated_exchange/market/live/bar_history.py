@@ -13,7 +13,7 @@ from typing import Final, NamedTuple
 from replicated_exchange.bars.series import DAY_S, Bar, Series
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.config.process_table import MARKET_DATA
-from replicated_exchange.market.live.bar_path import on_tick
+from replicated_exchange.market.live.bar_path import LOW_PRICE, on_tick
 from replicated_exchange.market.live.bar_times import Slots, started_before
 from replicated_exchange.market.live.blotter import CannotTrade
 from replicated_exchange.market.messages import SECOND_NS
@@ -97,7 +97,8 @@ def _candles(bars: Iterable[Bar], tick: int) -> Sequence[tuple[int, Candle]]:
     found: dict[int, Candle] = {}
     for start_ns, _, *prices, volume in bars:
         if (minute_s := start_ns // SECOND_NS // MINUTE_S * MINUTE_S) >= DAY_S:
-            first, high, low, close = (on_tick(each, tick) for each in prices)
+            step = 1 if min(prices) < LOW_PRICE else tick
+            first, high, low, close = (on_tick(each, step) for each in prices)
             value = (high + low + close) / 3 * (volume or 1)
             candle = Candle(GIVEN, GIVEN, first, high, low, close, volume or 1, 0, value)
             found[minute_s] = join(found[minute_s], candle) if minute_s in found else candle

@@ -7,11 +7,14 @@ from math import sqrt
 from random import Random
 from typing import Final
 
+from replicated_exchange.arguments import UNIT
 from replicated_exchange.bars.series import Bar
 from replicated_exchange.bars.shape import turning_points
 from replicated_exchange.market.messages import SECOND_NS
 from replicated_exchange.oms.price import HIGHEST_PRICE
 
+LOW_PRICE: Final = 2 * UNIT
+"""Below it, a tick of a cent would hide the shape of a bar."""
 _STEPS_MAX: Final = 4_680
 """One in five seconds of a trading day. A shorter bar has at most one a second."""
 _CLOSE_EARLY_NS: Final = 3 * SECOND_NS

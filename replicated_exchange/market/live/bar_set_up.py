@@ -7,10 +7,10 @@ import json
 from collections.abc import Callable, Mapping
 from contextvars import ContextVar
 from datetime import datetime
+from itertools import islice
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from replicated_exchange.arguments import UNIT
 from replicated_exchange.bars.series import DAY_S, Series
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.server.small_files import write_file
@@ -21,7 +21,7 @@ from replicated_exchange.exchange.config.members import InstrumentSection
 from replicated_exchange.exchange.output import counted
 from replicated_exchange.market.live.bar_desk import Play
 from replicated_exchange.market.live.bar_history import before_slot, candle_files, store_past
-from replicated_exchange.market.live.bar_path import on_tick
+from replicated_exchange.market.live.bar_path import LOW_PRICE, on_tick
 from replicated_exchange.market.live.bar_times import (
     SHORTEST_NS,
     PacedTimes,
@@ -43,7 +43,6 @@ from replicated_exchange.oms.queries import catalog
 EMBEDDED_PLAY: Final = ContextVar[Play | None]("play", default=None)
 """The bars that an embedded exchange gives to its traders, in place of files."""
 USUAL_HISTORY: Final = 250
-_LOW_PRICE: Final = 2 * UNIT
 _STARTING_NS: Final = 5 * SECOND_NS
 _VERSION: Final = 1
 _DEFAULTS: Final = InstrumentSection()
@@ -51,9 +50,10 @@ _DEFAULTS: Final = InstrumentSection()
 
 def terms_of(series: Series, file_ns: int) -> tuple[int, int]:
     """Tick size and reference price of a new instrument: the close of the date before."""
-    tick = 1 if min(bar.low for bar in series) < _LOW_PRICE else _DEFAULTS.tick_size
     calendar = Calendar(series.zone)
     ended = ended_by(series, calendar.bounds(calendar.date_of(file_ns))[0])
+    lowest = min(bar.low for bar in islice(series, max(ended - 1, 0), None))
+    tick = 1 if lowest < LOW_PRICE else _DEFAULTS.tick_size
     return tick, on_tick(series[ended - 1].close if ended else series[0].open, tick)
 
 
