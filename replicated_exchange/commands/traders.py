@@ -76,7 +76,7 @@ def register(cli: click.Group) -> None:
     )
     @bars_options
     @click.option(
-        "--from",
+        "--first-bar",
         "start",
         metavar="DATE[THH:MM]",
         help="The first of --bars to play; earlier ones become the exchange's history.  "
@@ -165,7 +165,7 @@ def register(cli: click.Group) -> None:
             for sentence in (f"{e.symbol}: {one}" for e in series.values() for one in e.notes):
                 note(sentence)
         elif start or bar_length:
-            raise click.UsageError("--from and --bar-length describe bars: add --bars FILE")
+            raise click.UsageError("--first-bar and --bar-length describe bars: add --bars FILE")
         if followed := choice or play:
             symbols = list(followed.series)
         if len(symbols) > MOST_SYMBOLS:

@@ -141,7 +141,7 @@ def test_minute_bars_meet_the_auctions_of_a_schedule(tmp_path: Path) -> None:
 
 
 def test_the_night_of_a_schedule_uses_up_no_bars(tmp_path: Path) -> None:
-    options = f"--bars {file_of(tmp_path)} --from 2024-03-06"
+    options = f"--bars {file_of(tmp_path)} --first-bar 2024-03-06"
     with Exchange(start="2027-03-01T15:49:35", settings=SCHEDULE, traders=options) as exchange:
         exchange.advance(seconds=25)
         exchange.jump_to("09:29:58")
@@ -162,7 +162,7 @@ def test_a_jump_fills_an_order_in_the_minute_that_reaches_it(tmp_path: Path) -> 
 
 def test_a_running_exchange_plays_a_bar_a_minute_and_continues_later(tmp_path: Path) -> None:
     files = f"--bars {file_of(tmp_path)} --bars {file_of(tmp_path, symbol='NEW')}"
-    command = f"sim traders {files} --from 2024-03-06 --seconds 24"
+    command = f"sim traders {files} --first-bar 2024-03-06 --seconds 24"
     with Exchange(start="2027-03-01T09:58") as exchange:
         exchange.trader("ACC1").buy("AAPL", 5, 100)
         exchange.trader("ACC2").sell("AAPL", 5, 100)
@@ -184,7 +184,7 @@ def test_a_running_exchange_plays_a_bar_a_minute_and_continues_later(tmp_path: P
 
 def test_a_gap_needs_no_operator_under_four_eyes_approval(tmp_path: Path) -> None:
     settings = {"protection.call_s": 3}
-    command = f"sim traders --bars {file_of(tmp_path)} --from 2024-03-06 --seconds"
+    command = f"sim traders --bars {file_of(tmp_path)} --first-bar 2024-03-06 --seconds"
     with Exchange(start="2027-03-01T10:00:20", settings=settings) as exchange:
         exchange.trader()
         exchange.run("sim traders --symbols MSFT --seconds 1")
@@ -213,7 +213,7 @@ def test_wrong_options_change_nothing(tmp_path: Path) -> None:
     daily, short = file_of(tmp_path), file_of(tmp_path, minutes(9), "MSFT")
     with Exchange(start="2027-03-01T10:00") as exchange:
         for options, cause in {
-            f"--bars {daily} --from 2025-01-01": "give 2024-03-11 or earlier",
+            f"--bars {daily} --first-bar 2025-01-01": "give 2024-03-11 or earlier",
             f"--bars {daily} --scenario crash": "leave out --scenario",
             f"--bars {daily} --bars {short}": "length",
             f"--bars {short} --bar-length 1d": "needs daily bars",

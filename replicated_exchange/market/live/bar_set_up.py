@@ -14,7 +14,7 @@ from typing import Final, NamedTuple
 from replicated_exchange.bars.series import DAY_S, Series
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.server.small_files import write_file
-from replicated_exchange.exchange.commands.dates import time_option, trade_calendar
+from replicated_exchange.exchange.commands.dates import is_date_alone, time_option, trade_calendar
 from replicated_exchange.exchange.commands.nodes import act_or_fail, ask, partition_with
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.config.members import InstrumentSection
@@ -89,10 +89,12 @@ class Choice(NamedTuple):
         if start is None:
             return cls(series, one[min(len(one) // 2, USUAL_HISTORY)].start_ns, length_s)
         calendar = Calendar(one.zone)
-        first_ns = time_option("--from", start, calendar, calendar.date_of(one[0].start_ns))
+        first_ns = time_option("--first-bar", start, calendar, calendar.date_of(one[0].start_ns))
+        if is_date_alone(start):  # it stands for the end of its date
+            first_ns, _ = calendar.bounds(calendar.date_of(first_ns - 1))
         if first_ns > (last_ns := max(each[-1].start_ns for each in series.values())):
             raise ValueError(
-                f"--from is after the last bar: give {_time_text(one, last_ns)} or earlier"
+                f"--first-bar is after the last bar: give {_time_text(one, last_ns)} or earlier"
             )
         return cls(series, max(first_ns, min(e[0].start_ns for e in series.values())), length_s)
 
@@ -148,7 +150,7 @@ def _saved(path: Path, key: object) -> Position | None:
         return None
     except (OSError, ValueError, TypeError) as error:
         raise CannotTrade(
-            f"{path} cannot be read ({error}): delete it, and choose the next bar with --from"
+            f"{path} cannot be read ({error}): delete it, and choose the next bar with --first-bar"
         ) from error
 
 
