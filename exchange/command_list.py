@@ -30,7 +30,7 @@ COMMANDS = {
     "audit list": ("replicated_exchange.exchange.commands.audit.audit", "Show the commands of operators, oldest first."),
     "audit prove": ("replicated_exchange.exchange.commands.audit.proofs", "Write the proof that an event is in the signed record."),
     "audit verify": ("replicated_exchange.exchange.commands.audit.proofs", "Check a proof or a checkpoint, and print the proved event."),
-    "backtest": ("replicated_exchange.commands.backtest", "Run a strategy against simulated traders or recorded flow."),
+    "backtest": ("replicated_exchange.commands.backtest", "Run a strategy on candles, simulated traders or recorded flow."),
     "backup": ("replicated_exchange.exchange.commands.recovery.backup", "Back up the exchange while it trades."),
     "book": ("replicated_exchange.exchange.commands.book", "Show the order book of an instrument."),
     "clearing": ("replicated_exchange.exchange.commands.clearing.clearing", "Settle trades, and manage fails and the ledger."),

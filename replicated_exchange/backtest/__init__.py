@@ -1,4 +1,4 @@
-"""Run a trading strategy in virtual time, against simulated traders or recorded order flow.
+"""Run a trading strategy in virtual time, on bars, simulated traders or recorded order flow.
 
 These are the public names (docs/reference/backtest.md).
 """
@@ -7,13 +7,14 @@ import sys
 from importlib import import_module
 from types import ModuleType
 
-from replicated_exchange.backtest.desk import Order
+from replicated_exchange.backtest.orders import Order
 from replicated_exchange.backtest.result import Result
 from replicated_exchange.backtest.run import Settings, StrategyError, backtest
 from replicated_exchange.backtest.strategy import Strategy
-from replicated_exchange.backtest.views import Fill, Quote, Trade
+from replicated_exchange.backtest.views import Bar, Fill, Quote, Trade
 
 __all__ = [
+    "Bar",
     "Fill",
     "Order",
     "Quote",

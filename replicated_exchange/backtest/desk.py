@@ -2,108 +2,50 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections import deque
+from collections.abc import Callable, Sequence
 from inspect import isasyncgenfunction, iscoroutinefunction, isgeneratorfunction
 from traceback import format_exception_only
 from types import AsyncGeneratorType, CoroutineType, GeneratorType
 from typing import Any, Final, Protocol
 
-from replicated_exchange.arguments import UNIT, price_units, whole_shares
+from replicated_exchange.arguments import whole_shares
+from replicated_exchange.backtest.orders import Order, OrderValues
+from replicated_exchange.backtest.tickets import amendment, entry
 from replicated_exchange.backtest.views import (
+    Bar,
     Fill,
+    Moment,
     Quote,
+    Timeline,
     Trade,
     clock,
     day_seconds,
     fill_view,
     quote_view,
-    side_name,
     trade_view,
 )
+from replicated_exchange.clients.order_fields import ChangeOptions, OrderOptions, Price
 from replicated_exchange.market import floor as market_floor
 from replicated_exchange.market import messages
 from replicated_exchange.market.floor import Agent, Floor
-from replicated_exchange.market.messages import Report, ReportKind
-from replicated_exchange.matching.types import BUY, SELL, Side
-from replicated_exchange.oms.terms import NO_TERMS, Instruction, Terms
+from replicated_exchange.market.messages import Enter, Replace, Report, ReportKind
+from replicated_exchange.matching.types import BUY, Side
+from replicated_exchange.oms.linked_orders import OrderClass
+from replicated_exchange.oms.terms import NO_TERMS
 
 ACCOUNT: Final = "STRATEGY"
+BARS_KEPT: Final = 10_000
+ORDERS_KEPT: Final = 200_000
+"""Of each run, for its result. The oldest ones go."""
 _NOT_RUN: Final = (CoroutineType, GeneratorType, AsyncGeneratorType)
-
-
-class Order:
-    """An order of the strategy, as the reports that have arrived show it.
-
-    `status` is "sent", "open", "filled", "canceled" or "rejected".
-    """
-
-    def __init__(self, order: market_floor.Order, terms: Terms) -> None:
-        self._order, self._terms = order, terms
-        self.symbol = order.symbol
-        self.side = side_name(order.side)
-        self.status = "sent"
-
-    @property
-    def price(self) -> float | None:
-        """The limit; None for a market order."""
-        return self._order.price / UNIT or None
-
-    @property
-    def remaining(self) -> int:
-        """The shares that may still trade."""
-        return self._order.leaves
-
-    @property
-    def filled(self) -> int:
-        return self._order.executed
-
-    @property
-    def is_open(self) -> bool:
-        """Whether it may still trade. That includes the time in which a cancel is on its way."""
-        return self._order.leaves > 0
-
-    def cancel(self) -> None:
-        """Send a cancel, unless the order has ended or a cancel is on its way."""
-        self._order.agent.cancel(self._order)
-
-    def replace(self, quantity: int | None = None, price: float | None = None) -> None:
-        """Change the total, filled shares included, or the price.
-
-        The order keeps its place in the queue only if its price stays and its total falls.
-        """
-        order = self._order
-        total = order.executed + order.leaves
-        new_total = total if quantity is None else whole_shares("quantity", quantity)
-        new_price = order.price if price is None else price_units("price", price)
-        if new_price != order.price or new_total > total:
-            order.agent.replace(order, new_total, new_price)
-        elif new_total < total:
-            order.agent.reduce(order, new_total)
-
-    @property
-    def _displayed(self) -> tuple[int, int]:
-        """The price, and the most shares that a book may show there."""
-        order, terms = self._order, self._terms
-        if order.prices is None or terms.instructions & Instruction.HIDDEN:
-            return order.price, 0
-        return order.price, min(order.leaves, terms.display_qty or order.leaves)
-
-    def _take_bust(self, quantity: int) -> None:
-        """Busted shares do not return to the book, so a filled order counts as canceled."""
-        self._order.executed -= quantity
-        if self.status == "filled":
-            self.status = "canceled"
-
-    def __repr__(self) -> str:
-        limit = "market" if self.price is None else self.price
-        shares = f"{self.filled} filled, {self.remaining} remaining"
-        return f"<{self.status} order: {self.side} {self.symbol} at {limit}, {shares}>"
 
 
 class Listener(Protocol):
     """The methods of Strategy that the desk calls."""
 
     def on_start(self) -> None: ...
+    def on_bar(self, bar: Bar) -> None: ...
     def on_quote(self, quote: Quote) -> None: ...
     def on_trade(self, trade: Trade) -> None: ...
     def on_fill(self, order: Order, fill: Fill) -> None: ...
@@ -116,9 +58,9 @@ class StrategyError(Exception):
     """The strategy has raised an exception, which is the `__cause__`, at `time_ns`. The text
     includes that `error`, because a pickled exception loses its cause."""
 
-    def __init__(self, time_ns: int, error: str = "") -> None:
-        self._made_of = time_ns, error
-        self.summary = f"the strategy has failed at {clock(day_seconds(time_ns))}"
+    def __init__(self, time_ns: int, error: str = "", moment: Moment = None) -> None:
+        self._made_of = time_ns, error, moment
+        self.summary = f"the strategy has failed at {clock(moment or day_seconds(time_ns))}"
         super().__init__(f"{self.summary}: {error}" if error else self.summary)
 
     def __reduce__(self) -> tuple[object, ...]:
@@ -142,7 +84,10 @@ def check_callback(name: str, callback: object) -> None:
 class Desk(Agent):
     """Translates between a strategy and the floor. `other_cash` is the cash that no holding
     accounts for, `reason_of` gives the sentence for the report of a rejection, and `equity` the
-    worth of the account as the strategy may know it."""
+    worth of the account as the strategy may know it.
+
+    A strategy that `has_bars` derives its prices from them, so these are rounded to the tick.
+    """
 
     def __init__(
         self,
@@ -153,8 +98,15 @@ class Desk(Agent):
         depth: int,
         reason_of: Callable[[Report], str],
         equity: Callable[[], int],
+        timeline: Timeline,
+        *,
+        has_bars: bool,
     ) -> None:
-        self.equity = equity
+        self.equity, self.timeline, self.has_bars = equity, timeline, has_bars
+        self.bars = {symbol: deque[Bar](maxlen=BARS_KEPT) for symbol in floor.tickers}
+        self._ended = deque[tuple[int, OrderValues]](maxlen=ORDERS_KEPT)
+        self._names: set[str] = set()
+        self._names_until_ns = 0
         self._listener, self.other_cash, self._reason_of = listener, other_cash, reason_of
         self.open_orders: dict[int, Order] = {}
         self.order_count = 0
@@ -178,32 +130,107 @@ class Desk(Agent):
                 check_callback(result.__name__, result)
         except (Exception, SystemExit) as error:
             text = "".join(format_exception_only(error)).strip()
-            raise StrategyError(self.floor.now_ns, text) from error
+            moment = self.timeline.moment(self.floor.now_ns) if self.has_bars else None
+            raise StrategyError(self.floor.now_ns, text, moment) from error
 
     @property
     def cash(self) -> int:
         return self.other_cash + sum(self.holding(symbol).cash for symbol in self.symbols)
 
+    def all_orders(self) -> list[OrderValues]:
+        """In the order in which they were sent."""
+        still_open = ((number, each._values()) for number, each in self.open_orders.items())
+        return [values for _, values in sorted((*self._ended, *still_open))]
+
     def place(
-        self,
-        symbol: str,
-        is_buy: bool,
-        quantity: int,
-        price: int,
-        time_in_force: int,
-        order_type: int,
-        terms: Terms | None,
+        self, symbol: str, is_buy: bool, quantity: int | None, price: Price, options: OrderOptions
     ) -> Order:
-        """Send an order. A sale of more than the free shares is marked short."""
+        """Send an order. Raises TypeError and ValueError."""
         if self.is_stopped:
             raise ValueError("the market has ended: trade before on_stop, see `seconds_left`")
-        holding = self.holding(symbol)
-        is_short = holding.selling + quantity > holding.position
-        side = BUY if is_buy else int(Side.SELL_SHORT) if is_short else SELL
-        sent = self.enter(symbol, side, quantity, price, time_in_force, order_type, terms)
-        self.order_count += 1
-        order = self.open_orders[sent.number] = Order(sent, terms or NO_TERMS)
+        rules = self._tick(symbol), self.timeline.time_ns
+        request = entry(ACCOUNT, symbol, is_buy, quantity, price, options, *rules)
+        self._use_name(name := options.get("client_order_id"))
+        ticket = request.ticket
+        if ticket and ticket.notional:  # an estimate, until the exchange accepts it
+            each = request.price or self.quote(symbol).middle or ticket.notional
+            request = request._replace(quantity=max(ticket.notional // each, 1))
+        if not is_buy and options.get("short") is None and self._is_short(request):
+            request = request._replace(side=int(Side.SELL_SHORT))
+        request = self.adopt(request)
+        order = self.open_orders[request.order]
+        order.client_order_id = name
+        if ticket and ticket.exits:
+            exits = tuple(map(self.adopt, ticket.exits))
+            request = request._replace(ticket=ticket._replace(exits=exits))
+            order.exits = tuple(self.open_orders[each.order] for each in exits)
+            for leg in order.exits:
+                leg._first = order
+        self.floor.unanswered[request.order] = self.floor.now_ns
+        self.send(request)
         return order
+
+    def adopt(self, request: Enter) -> Enter:
+        """Give an order its number, and take its reports from now on."""
+        request = request._replace(order=next(self.floor.order_numbers))
+        self.open_orders[request.order] = Order(self.track(request), request.terms or NO_TERMS)
+        self.order_count += 1
+        return request
+
+    def change(
+        self, shown: Order, quantity: int | None, price: Price | None, options: ChangeOptions
+    ) -> None:
+        order = shown._order
+        total = order.executed + order.leaves
+        new_total = total if quantity is None else whole_shares("quantity", quantity)
+        limit, more = amendment(order.side == BUY, price, options, self._tick(order.symbol))
+        if not order.leaves:
+            return
+        self._use_name(options.get("client_order_id"))
+        if more or new_total > total or limit not in (None, order.price):
+            self.send(Replace(ACCOUNT, order.number, new_total, limit or order.price, more))
+        elif new_total < total:
+            self.reduce(order, new_total)
+
+    def _tick(self, symbol: str) -> int:
+        return self.floor.tickers[symbol].instrument.tick_size if self.has_bars else 1
+
+    def _use_name(self, name: str | None) -> None:
+        if name is None:
+            return
+        if self.floor.now_ns >= self._names_until_ns:
+            self._names = {each.client_order_id or "" for each in self.open_orders.values()}
+            self._names_until_ns = self.timeline.next_midnight_ns(self.floor.now_ns)
+        if name in self._names:
+            raise ValueError(
+                f"client_order_id {name!r} names an open order or one of today: choose another"
+            )
+        self._names.add(name)
+
+    def _is_short(self, sale: Enter) -> bool:
+        """Whether a sale exceeds the held shares that no other order offers."""
+        if sale.ticket and (sale.ticket.reduces_only or sale.ticket.order_class == OrderClass.OCO):
+            return False
+        holding = self.holding(sale.symbol)
+        free = holding.position - sale.quantity
+        if not 0 <= free < holding.selling:
+            return free < 0
+        offered: dict[Order, int] = {}  # the orders of a list offer their shares once
+        for each in self.open_orders.values():
+            if each.symbol == sale.symbol and each.side == "sell":
+                first, shares = each._first or each, each._order.leaves
+                is_leaving = any(x._order.is_canceling for x in (each, *first.exits))
+                # A quoter's cancel may come too late, and a long sale behind it would be rejected.
+                if not (is_leaving and (self.has_bars or first.exits)):
+                    offered[first] = shares if first.side == "sell" else min(shares, first.filled)
+        return sum(offered.values()) > free
+
+    def take_bars(self, bars: Sequence[Bar]) -> None:
+        """These have ended together, so the strategy knows all of them at the first call."""
+        for bar in bars:
+            self.bars[bar.symbol].append(bar)
+        for bar in bars:
+            self.call(self._listener.on_bar, bar)
 
     def on_start(self) -> None:
         self.call(self._listener.on_start)
@@ -220,19 +247,30 @@ class Desk(Agent):
     def on_report(self, order: market_floor.Order, report: Report) -> None:
         kind, number, listener = report.kind, order.number, self._listener
         shown = self.open_orders[number] if order.leaves else self.open_orders.pop(number)
+        was_unanswered = shown.status == "sent"
+        shown._take(report)
+        if not order.leaves:
+            self._ended.append((number, shown._values()))
+            if was_unanswered and kind is not ReportKind.EXECUTED:
+                for each in shown.exits:  # the exchange has never had them
+                    self.floor.deliver(Report(kind, each._order.number))
+                if shown._first:
+                    return
         if kind is ReportKind.REJECTED:
-            shown.status = "rejected"
             self.call(listener.on_reject, shown, self._reason_of(report))
         elif kind is ReportKind.CHANGE_REJECTED:
             reason = self._reason_of(report)
             self.call(listener.on_reject, shown, f"the order is unchanged: {reason}")
         elif kind is ReportKind.EXECUTED:
-            shown.status = "open" if order.leaves else "filled"
             facts = order.symbol, order.side, report.quantity, report.price, report.fee, report.code
             traded_ns = self.floor.now_ns - self.delay_ns
             self.call(listener.on_fill, shown, fill_view(traded_ns, *facts))
-        elif order.leaves:
-            shown.status = "open"
-        else:
-            shown.status = "canceled"
+        elif not order.leaves:
             self.call(listener.on_cancel, shown)
+
+    def take_bust(self, order: Order, quantity: int, price: int) -> None:
+        order._take_bust(quantity, price)
+        for place, (number, _) in enumerate(self._ended):
+            if number == order._order.number:
+                self._ended[place] = number, order._values()
+                break

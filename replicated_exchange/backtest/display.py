@@ -5,28 +5,38 @@ from __future__ import annotations
 import csv
 import statistics
 from collections.abc import Sequence
+from datetime import datetime
 from pathlib import Path
 from typing import Any, Final
 
 from replicated_exchange.arguments import UNIT
 from replicated_exchange.backtest.result import Curves, Result
-from replicated_exchange.backtest.views import Fill, clock
+from replicated_exchange.backtest.views import Fill, Moment, clock
 from replicated_exchange.exchange.output import Table
 from replicated_exchange.oms.price import format_cents, format_exactly, format_price
 from replicated_exchange.play.fidelity import table_values
 
 FILLS_SHOWN: Final = 10
 _COLUMNS: Final = 64
+_LONG: Final = ("curves", "all_orders")
 
 
 def facts(result: Result) -> dict[str, Any]:
     """The keys of --json."""
-    plain = {name: value for name, value in vars(result).items() if name != "curves"}
+    plain = {name: value for name, value in vars(result).items() if name not in _LONG}
+    for name in ("performance", "buy_and_hold"):
+        plain[name] = plain[name] and plain[name]._asdict()
     return plain | {
+        "start": _json_time(result.start),
+        "end": _json_time(result.end),
         "shares": result.shares,
         "holdings": [each._asdict() for each in result.holdings],
-        "fills": [each._asdict() for each in result.fills],
+        "fills": [each._asdict() | {"time": _json_time(each.time)} for each in result.fills],
     }
+
+
+def _json_time(time: Moment) -> object:
+    return time.isoformat() if isinstance(time, datetime) else time
 
 
 def one_run(result: Result) -> list[str | Table]:
@@ -36,6 +46,7 @@ def one_run(result: Result) -> list[str | Table]:
         "  realized": _money(result.realized_profit),
         "  open": _money(result.open_profit),
         "fees less rebates": _money(result.fees),
+        **({} if result.spread_cost is None else {"spread paid": _money(result.spread_cost)}),
         "largest drawdown": _money(result.drawdown),
         "orders": f"{result.orders:,}",
         "  rejected": f"{sum(result.rejections.values()):,}",
@@ -64,13 +75,14 @@ def one_run(result: Result) -> list[str | Table]:
         }
         for each in result.holdings
     )
-    span = f"{clock(result.start)[:8]} to {clock(result.end)[:8]}"
+    span = f"{_short(result.start)} to {_short(result.end)}"
     if flow and flow["time_zone"]:
         span += f" {flow['time_zone']}, the time zone of the file and of --from"
     title = "fills"
     if len(result.fills) > FILLS_SHOWN:
         title = f"the last {FILLS_SHOWN} of {len(result.fills):,} fills; --fills FILE writes all"
     return [
+        *_comparison(result),
         Table.of_values(span, values),
         *(
             f"{count:,} rejected, the first because: {text}"
@@ -87,7 +99,27 @@ def one_run(result: Result) -> list[str | Table]:
         "",
         Table(title, map(_fill_row, result.fills[-FILLS_SHOWN:])),
         *_plots(result.curves),
+        *(["", *result.notes] if result.notes else []),
     ]
+
+
+def _comparison(result: Result) -> list[str | Table]:
+    if result.performance is None or result.buy_and_hold is None:
+        return []
+    names = "return", "return a year", "largest drawdown", "Sharpe ratio"
+    rows = [
+        {"what": name, "strategy": _figure(name, own), "buy and hold": _figure(name, held)}
+        for name, own, held in zip(names, result.performance, result.buy_and_hold, strict=True)
+    ]
+    return [Table("performance", rows), ""]
+
+
+def _figure(name: str, value: float | None) -> str:
+    return "" if value is None else f"{value:.2f}" if "ratio" in name else f"{value:,.2%}"
+
+
+def _short(time: Moment) -> str:
+    return clock(time)[: 16 if isinstance(time, datetime) else 8]
 
 
 def run_row(result: Result) -> dict[str, Any]:
@@ -158,7 +190,7 @@ def text_plot(title: str, values: Sequence[float], lines: int, decimals: int) ->
 
 
 def _plots(curves: Curves) -> list[str]:
-    first, last = (clock(each)[:8] for each in (curves.times[0], curves.times[-1]))
+    first, last = (_short(each) for each in (curves.times[0], curves.times[-1]))
     width = min(_COLUMNS, len(curves.times) - 1)
     return [
         "",
@@ -167,7 +199,7 @@ def _plots(curves: Curves) -> list[str]:
         ),
         *text_plot(f"position in {curves.symbol}", curves.positions, 3, 0),
         *text_plot("profit", curves.profits, 6, 2),
-        f"{'':14}{first} {last:>{max(width - 9, 0)}}",
+        f"{'':14}{first} {last:>{max(width - len(first) - 1, 0)}}",
     ]
 
 

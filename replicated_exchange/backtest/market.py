@@ -9,14 +9,26 @@ from operator import attrgetter
 from typing import Any, Final
 
 from replicated_exchange.backtest.desk import ACCOUNT
-from replicated_exchange.market.messages import SECOND_NS, Cancel, Reduce, Replace, Trade
+from replicated_exchange.market.messages import (
+    SECOND_NS,
+    Cancel,
+    Enter,
+    Reduce,
+    Replace,
+    ReportKind,
+    Trade,
+)
 from replicated_exchange.market.offline import OfflineMarket
 from replicated_exchange.market.trader import USUAL_SHARES
 from replicated_exchange.market.value import HiddenValue
-from replicated_exchange.matching.types import BUY
+from replicated_exchange.matching.types import BUY, TimeInForce
+from replicated_exchange.oms import commands
+from replicated_exchange.oms.commands import CommandKind
 from replicated_exchange.oms.events import Event, OrderExecuted, RejectReason
 from replicated_exchange.oms.handlers.replaces import refusal_of_replace
+from replicated_exchange.oms.sources import with_notional
 from replicated_exchange.oms.state.order_state import Order
+from replicated_exchange.oms.terms import NO_TERMS
 
 LEEWAY: Final = 0.001
 """By themselves, simulated traders hardly ever bid this share above the hidden value."""
@@ -90,22 +102,75 @@ class BacktestMarket(OfflineMarket):
             trade = trade._replace(weight=sqrt(min(trade.quantity / USUAL_SHARES, 1)))
         super()._show_trade(trade, event)
 
+    def _enter(self, request: Enter) -> None:
+        """An order that OUCH cannot carry goes as the command of the web gateway."""
+        ticket, is_dated = request.ticket, request.time_in_force == TimeInForce.GTD
+        if ticket is None or not (
+            ticket.notional or ticket.reduces_only or ticket.exits or is_dated
+        ):
+            super()._enter(request)
+            return
+        legs = [
+            commands.Leg(
+                *(str(self._register(x)), "", x.symbol, x.side, x.order_type, x.time_in_force),
+                *(x.quantity, x.price, tuple(x.terms or NO_TERMS), b""),
+            )
+            for x in (request, *ticket.exits)
+        ]
+        first = legs[0]
+        name, terms = first.cl_ord_id, first.terms if request.terms else None
+        fields: tuple[object, ...]
+        if ticket.exits:
+            kind = CommandKind.ENTER_LINKED_ORDERS
+            fields = name, ticket.order_class, tuple(legs), 0
+        elif ticket.reduces_only:
+            kind = CommandKind.CLOSE_POSITION
+            fields = name, first.symbol, first.side, first.time_in_force, first.quantity, 0, 0
+        elif ticket.notional:
+            kind, memo = CommandKind.ENTER_NOTIONAL_ORDER, with_notional(b"", ticket.notional)
+            fields = name, *first[2:6], ticket.notional, first.price, terms, memo, 0
+        else:
+            kind, fields = CommandKind.ENTER_ORDER, ("", name, *first[2:])
+        self.command((int(kind), ACCOUNT, 0, *fields))
+
+    def _accepted(self, event: Event) -> None:
+        """The exchange finds the shares of an order for an amount."""
+        super()._accepted(event)
+        known = self._by_order_id.get(event[3])
+        if known and known.request.ticket and known.request.ticket.notional:
+            self._report(known, ReportKind.REPLACED, event[12], event[10])
+
+    def _rejected(self, event: Event) -> None:
+        """A post-only order that would trade is canceled, as on OUCH."""
+        if event[16] == RejectReason.POST_ONLY_WOULD_TRADE:
+            self._report(known := self._answered(event), ReportKind.CANCELED)
+            self._forget(known)
+        else:
+            super()._rejected(event)
+
     def _change(self, request: Cancel | Reduce | Replace) -> None:
         """A rejected replace leaves the strategy's order as it was, as on a running exchange.
 
         OUCH cancels an order whose replace has an invalid price or quantity. A replace that will
-        fail therefore goes to the state machine as the command of the web gateway.
+        fail therefore goes to the state machine as the command of the web gateway. So does
+        one that changes more than price and quantity.
         """
-        if request.account == ACCOUNT and isinstance(request, Replace) and self._fails(request):
+        if (
+            request.account == ACCOUNT
+            and isinstance(request, Replace)
+            and self._goes_by_id(request)
+        ):
             self._change_by_id(request, self._by_order[request.order])
         else:
             super()._change(request)
 
-    def _fails(self, request: Replace) -> bool:
+    def _goes_by_id(self, request: Replace) -> bool:
         """A post-only order that would trade is canceled, which is no failure of its replace."""
         state, known = self.machine.state, self._by_order.get(request.order)
         if known is None or known.replacing:
             return False
+        if request.amendment:
+            return True
         order = state.sessions[ACCOUNT].known_order(known.order_id)
         if order is None or request.quantity <= order.cum_qty:
             return False

@@ -28,18 +28,26 @@ def check_can_draw(path: Path) -> None:
 
 def draw(path: Path, title: str, result: Result) -> None:
     """Write the price with the fills, the position and the profit."""
-    curves = result.curves
+    curves, has_bars = result.curves, result.performance is not None
     figure = import_module("matplotlib.figure").Figure(figsize=(10, 6), layout="constrained")
     price, position, profit = figure.subplots(3, sharex=True, height_ratios=(3, 1, 2))
     price.set_title(title, loc="left", parse_math=False)
-    price.plot(curves.times, curves.prices, color="#666", linewidth=0.8, label="midpoint")
+    price.plot(
+        curves.times,
+        curves.prices,
+        color="#666",
+        linewidth=0.8,
+        label="close" if has_bars else "midpoint",
+    )
     for side, marker, color in _FILL_STYLES:
         fills = [each for each in result.fills if (each.symbol, each.side) == (curves.symbol, side)]
         points = [each.time for each in fills], [each.price for each in fills]
         price.scatter(*points, s=14, marker=marker, color=color, linewidths=0, label=side, zorder=3)
     price.legend(loc="lower right", bbox_to_anchor=(1, 1), ncols=3, frameon=False, borderaxespad=0)
-    position.fill_between(curves.times, curves.positions, step="post", color=_INK, linewidth=0)
-    profit.plot(curves.times, curves.profits, color=_INK, linewidth=1)
+    position.fill_between(
+        curves.times, curves.positions, step="pre" if has_bars else "post", color=_INK, linewidth=0
+    )
+    profit.plot(curves.times, curves.profits, color=_INK, linewidth=1, label="strategy")
     profit.axhline(0, color="#999", linewidth=0.6)
     for axes, label in ((price, curves.symbol), (position, "position"), (profit, "profit")):
         axes.set_ylabel(label, parse_math=False)
@@ -47,8 +55,16 @@ def draw(path: Path, title: str, result: Result) -> None:
         axes.grid(color="#e5e5e5")
         axes.set_axisbelow(True)
         axes.spines[["top", "right"]].set_visible(False)
-    step_s = next(each for each in _TICKS_S if (result.end - result.start) / each <= 8)
-    profit.xaxis.set_major_locator(import_module("matplotlib.ticker").MultipleLocator(step_s))
-    profit.xaxis.set_major_formatter(lambda time, _: clock(time)[: 8 if step_s < 60 else 5])
+    if has_bars:
+        held = [each - curves.equities[0] for each in curves.buy_and_hold]
+        profit.plot(curves.times, held, color="#b0873a", linewidth=0.8, label="buy and hold")
+        profit.legend(loc="upper left", ncols=2, frameon=False)
+        dates, zone = import_module("matplotlib.dates"), result.start.tzinfo
+        profit.xaxis.set_major_locator(locator := dates.AutoDateLocator(zone))
+        profit.xaxis.set_major_formatter(dates.ConciseDateFormatter(locator, zone))
+    else:
+        step_s = next((x for x in _TICKS_S if (result.end - result.start) / x <= 8), 86_400)
+        profit.xaxis.set_major_locator(import_module("matplotlib.ticker").MultipleLocator(step_s))
+        profit.xaxis.set_major_formatter(lambda time, _: clock(time)[: 8 if step_s < 60 else 5])
     with import_module("matplotlib").rc_context({"svg.hashsalt": "backtest"}):
         figure.savefig(path, metadata=FORMATS[path.suffix.lower()])

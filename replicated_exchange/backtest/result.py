@@ -9,8 +9,10 @@ from dataclasses import dataclass, field
 from typing import Any, Final, NamedTuple
 
 from replicated_exchange.arguments import UNIT
+from replicated_exchange.backtest.desk import Desk
+from replicated_exchange.backtest.orders import OrderValues
 from replicated_exchange.backtest.positions import Appraiser, Others, Position, Worth
-from replicated_exchange.backtest.views import Fill, day_seconds
+from replicated_exchange.backtest.views import Fill, Moment, day_seconds
 from replicated_exchange.market.floor import Floor
 from replicated_exchange.market.messages import SECOND_NS
 from replicated_exchange.market.ticker import Ticker
@@ -40,15 +42,47 @@ class Holding(NamedTuple):
     beyond_depth: int
 
 
-class Curves(NamedTuple):
-    """One value for each second. `prices` and `positions` are those of the instrument `symbol`, in
-    which the strategy has traded most."""
+class Curves(dict[str, Any]):
+    """The columns of a table with a row for each second or bar, also as attributes. `prices` and
+    `positions` are those of the instrument `symbol`, in which the strategy has traded most. Only a
+    backtest on bars has the last two."""
 
-    times: Sequence[float]
+    times: Sequence[Moment]
     profits: Sequence[float]
     symbol: str
     prices: Sequence[float]
     positions: Sequence[int]
+    equities: Sequence[float]
+    buy_and_hold: Sequence[float]
+
+    def __init__(
+        self,
+        times: Sequence[Moment],
+        profits: Sequence[float],
+        symbol: str,
+        prices: Sequence[float],
+        positions: Sequence[int],
+        **more: Sequence[float],
+    ) -> None:
+        super().__init__(times=times, profits=profits, symbol=symbol, prices=prices)
+        self.update(positions=positions, **more)
+
+    def __getattr__(self, name: str) -> Any:
+        if name not in self:
+            raise AttributeError(f"the curves have no {name}: they have {', '.join(self)}")
+        return self[name]
+
+    def _asdict(self) -> dict[str, Any]:
+        return dict(self)
+
+
+class Performance(NamedTuple):
+    """0.25 is 25 %. None stands for a figure that the run is too short or too even for."""
+
+    total_return: float
+    annual_return: float | None
+    drawdown: float
+    sharpe: float | None
 
 
 @dataclass(frozen=True)
@@ -62,8 +96,8 @@ class Result:
     """
 
     seed: int
-    start: float
-    end: float
+    start: Moment
+    end: Moment
     profit: float
     realized_profit: float = 0.0
     open_profit: float = 0.0
@@ -77,6 +111,12 @@ class Result:
     curves: Curves = field(default=_REQUIRED, repr=False)
     flow: dict[str, Any] | None = None
     """The counts of the rows of recorded flow."""
+    all_orders: list[OrderValues] = field(default_factory=list, repr=False)
+    performance: Performance | None = None
+    """Only a backtest on bars has this and the following ones."""
+    buy_and_hold: Performance | None = None
+    spread_cost: float | None = None
+    notes: list[str] = field(default_factory=list)
 
     def __post_init__(self) -> None:
         if missing := [name for name, value in vars(self).items() if value is _REQUIRED]:
@@ -176,7 +216,7 @@ class Recorder:
         cost = account.position.cost + (shares - account.position.shares) * account.first_price
         return account.public.worth(shares, cost).amount
 
-    def result(self, seed: int, orders: int, cash: int, flow: dict[str, Any] | None) -> Result:
+    def result(self, seed: int, desk: Desk, cash: int, flow: dict[str, Any] | None) -> Result:
         """The result until now. `cash` is that of the account."""
         if self._times[-1] == self._floor.now_ns:
             for series in (self._times, self._profits, *self._prices.values()):
@@ -197,7 +237,8 @@ class Recorder:
             fees=self._fees / UNIT,
             drawdown=drawdown / UNIT,
             cash=cash / UNIT,
-            orders=orders,
+            orders=desk.order_count,
+            all_orders=desk.all_orders(),
             rejections={self._texts[why]: n for why, n in self._rejections.most_common()},
             holdings=[self._holding(symbol) for symbol in self._accounts],
             fills=self._fills,
@@ -250,10 +291,7 @@ class Recorder:
             beyond_depth=beyond_depth,
         )
 
-    def _curves(self) -> Curves:
-        traded = {name: x.position.bought + x.position.sold for name, x in self._accounts.items()}
-        symbol = max(traded, key=traded.__getitem__)
-        times = [day_seconds(each) for each in self._times]
+    def _positions(self, symbol: str, times: Sequence[float]) -> list[int]:
         later = [fill for fill in reversed(self._fills) if fill.symbol == symbol]
         positions, position = [], 0
         for time in times:
@@ -261,6 +299,13 @@ class Recorder:
                 fill = later.pop()
                 position += fill.quantity if fill.side == "buy" else -fill.quantity
             positions.append(position)
+        return positions
+
+    def _curves(self) -> Curves:
+        traded = {name: x.position.bought + x.position.sold for name, x in self._accounts.items()}
+        symbol = max(traded, key=traded.__getitem__)
+        times = [day_seconds(each) for each in self._times]
+        positions = self._positions(symbol, times)
         profits, first_price = [x / UNIT for x in self._profits], self._accounts[symbol].first_price
         prices = [(each or first_price) / UNIT for each in self._prices[symbol]]
         return Curves(times, profits, symbol, prices, positions)

@@ -5,10 +5,15 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
+from datetime import date
 from pathlib import Path
 from typing import Final, TypeVar
+from zoneinfo import ZoneInfo
 
 from replicated_exchange.arguments import UNIT, price_units
+from replicated_exchange.backtest.bar_market import BarMarket, bar_instruments
+from replicated_exchange.backtest.bar_result import BarRecorder
+from replicated_exchange.backtest.bar_run import BarDesk, BarRun, Played, When
 from replicated_exchange.backtest.desk import ACCOUNT, Desk, StrategyError
 from replicated_exchange.backtest.market import BacktestMarket
 from replicated_exchange.backtest.recorded import RecordedFlow
@@ -20,17 +25,20 @@ from replicated_exchange.backtest.strategy import (
     check_new,
     warn_of_unknown_events,
 )
-from replicated_exchange.backtest.views import MIDNIGHT_NS, fill_view
+from replicated_exchange.backtest.trade_bars import TradeBars, check_interval
+from replicated_exchange.backtest.views import MIDNIGHT_NS, Timeline, fill_view, moment_of
+from replicated_exchange.bars.reading import BarsSource, read_bars
 from replicated_exchange.market.messages import MILLISECOND_NS, SECOND_NS, Report, ReportKind
 from replicated_exchange.market.offline import START_NS, Funds, usual_instruments
 from replicated_exchange.market.population import REALISTIC_PACE, populate
 from replicated_exchange.market.scenario import load_scenario
 from replicated_exchange.oms.accounts.fee_rates import LIQUIDITIES, RateRow, parse_rate
 from replicated_exchange.oms.accounts.limits import AccountType
-from replicated_exchange.oms.accounts.margin import US_RULES
+from replicated_exchange.oms.accounts.margin import US_RULES, MarginRules
 from replicated_exchange.oms.commands import CommandKind, SetMarginRules
 from replicated_exchange.oms.events import Event, EventKind, RejectReason
 from replicated_exchange.oms.events.table import decode
+from replicated_exchange.oms.linked_orders import Link
 from replicated_exchange.oms.price import HIGHEST_PRICE
 from replicated_exchange.oms.state.reference_data import Instrument
 from replicated_exchange.play.files import FlowFile
@@ -46,6 +54,9 @@ LONGEST_MINUTES: Final = 870
 _DEFAULT_MINUTES: Final = 10
 _CENT: Final = 100
 _STEP_NS: Final = 10 * SECOND_NS
+_RULES_OF_A_DAY: Final = US_RULES._replace(liquidates=0)
+_RULES_OF_BARS: Final = US_RULES._replace(short_minimum=0, low_price_minimum=0, call_deadline_s=0)
+"""A margin per share has no meaning for adjusted prices."""
 
 M = TypeVar("M", bound=BacktestMarket)
 
@@ -65,14 +76,24 @@ class Settings:
     """A file of LOBSTER, ITCH or Databento that takes the place of the simulated traders."""
     orderbook: str | Path | bool = True
     """LOBSTER's orderbook file for `flow`. True: the one beside it, if there is one."""
-    start: float | None = None
-    """Seconds since midnight at which the strategy joins `flow`. Default: its first order."""
+    start: float | When = None
+    """Seconds since midnight at which the strategy joins `flow`, or its first date in `bars`."""
     cash: float = 100_000
     margin: bool = True
     delay_ms: float = 1
     """The time of a message in each direction."""
     add_fee: str = "-0.0020"
     remove_fee: str = "0.0030"
+    bars: BarsSource | None = None
+    """Files or DataFrames of candles that the market follows."""
+    end: When = None
+    """The last date of `bars`."""
+    interval: str | None = None
+    """Without `bars`: the length of the bars for `on_bar`, such as "1m"."""
+
+    @property
+    def has_bars(self) -> bool:
+        return self.bars is not None or self.interval is not None
 
 
 def backtest(
@@ -88,8 +109,9 @@ def backtest(
     Raises StrategyError for an exception of the strategy, ValueError for wrong settings,
     ScenarioError and FlowError for their files.
     """
-    warn_of_unknown_events(strategy)
-    return result_of(strategy, settings or Settings(), on_progress)
+    settings = settings or Settings()
+    warn_of_unknown_events(strategy, settings.has_bars)
+    return result_of(strategy, settings, on_progress)
 
 
 def result_of(
@@ -97,6 +119,8 @@ def result_of(
 ) -> Result:
     """`backtest` without its warnings."""
     _check(strategy, settings)
+    if settings.bars is not None:
+        return _on_bars(strategy, settings, settings.bars, on_progress)
     market, flow, start_ns, end_ns = (_recorded if settings.flow else _simulated)(settings)
     first_ns = market.floor.now_ns
 
@@ -112,12 +136,44 @@ def result_of(
     events = _OwnEvents(recorder, market.touched)
     market.observers.append(events.read)
     answers = events.reason_of, lambda: cash + recorder.seen_profit()
-    desk = Desk(market.floor, strategy, cash, delay_ns, strategy.depth, *answers)
+    timeline = Timeline(moment_of(START_NS, ZoneInfo("America/New_York")))
+    account = market.floor, strategy, cash, delay_ns, strategy.depth
+    desk = Desk(*account, *answers, timeline, has_bars=settings.has_bars)
+    if settings.interval:
+        TradeBars(desk, settings.interval)
     attach(strategy, desk, end_ns, settings.seed)
     run_until(end_ns)
     desk.stop()
     facts = flow.facts if flow else None
-    return recorder.result(settings.seed, desk.order_count, cash + recorder.proceeds, facts)
+    return recorder.result(settings.seed, desk, cash + recorder.proceeds, facts)
+
+
+def _on_bars(
+    strategy: Strategy,
+    settings: Settings,
+    bars: BarsSource,
+    on_progress: Callable[[float], None] | None,
+) -> Result:
+    if isinstance(settings.start, int | float):
+        raise ValueError("the start of bars is a date, such as 2020-01-31 or 2020-01-31T10:00")
+    series = read_bars(bars, list(settings.symbols))
+    if len(series) > MOST_SYMBOLS:
+        raise ValueError(f"the bars have {len(series):,} symbols: select at most {MOST_SYMBOLS}")
+    played, cash = Played(series, settings.start, settings.end), round(float(settings.cash) * UNIT)
+    market = _market(BarMarket, bar_instruments(series), settings, played.start_ns, _RULES_OF_BARS)
+    recorder = BarRecorder(market, cash)
+    events = _OwnEvents(recorder, {})
+    market.observers.append(events.read)
+    answers = events.reason_of, lambda: cash + recorder.seen_profit()
+    account = market.floor, strategy, cash, 0, strategy.depth
+    desk = BarDesk(market.books, *account, *answers, played.timeline, has_bars=True)
+    market.adopt = desk.adopt
+    attach(strategy, desk, played.end_ns, settings.seed)
+    BarRun(played, market, recorder, desk, strategy).run(on_progress)
+    desk.stop()
+    result = recorder.result(settings.seed, desk, cash + recorder.proceeds, None)
+    notes = list(dict.fromkeys(note for each in series.values() for note in each.notes))
+    return recorder.dated(result, played.timeline, played.length_s, notes)
 
 
 class _OwnEvents:
@@ -136,6 +192,9 @@ class _OwnEvents:
                 self._recorder.add_fill(fill_view(now_ns, fill.symbol, *facts), now_ns)
             elif event[0] == EventKind.ORDER_REJECTED and event[1] == ACCOUNT:
                 rejection = decode(event)
+                is_exit = rejection.link and not Link(*rejection.link).is_first
+                if is_exit or rejection.reason == RejectReason.POST_ONLY_WOULD_TRADE:
+                    continue
                 self._rejections.append(reject_text(rejection))
                 self._recorder.add_rejection(rejection.reason, self._rejections[-1])
             elif event[0] == EventKind.CANCEL_REJECTED and event[1] == ACCOUNT:
@@ -156,7 +215,8 @@ class _OwnEvents:
 
 
 def _check(strategy: Strategy, settings: Settings) -> None:
-    check_new(strategy)
+    check_new(strategy, settings.has_bars)
+    check_interval(settings.interval)
     ranges = (
         ("depth", strategy.depth, 0, MOST_LEVELS),
         (
@@ -175,6 +235,11 @@ def _check(strategy: Strategy, settings: Settings) -> None:
             raise ValueError(f"{name} is {value:,}: give {lowest:,} to {highest:,}")
     if isinstance(settings.symbols, str):
         raise ValueError(f"symbols is a string: give a list, such as [{settings.symbols!r}]")
+    if settings.bars is not None:
+        _check_with_bars(settings)
+        return
+    if settings.end is not None or isinstance(settings.start, str | date):
+        raise ValueError("dates select a part of bars: give a file of bars, or leave them out")
     if settings.flow and (settings.scenario or settings.pace != REALISTIC_PACE):
         raise ValueError(
             "scenario and pace are for simulated traders: leave them out with recorded flow"
@@ -185,6 +250,23 @@ def _check(strategy: Strategy, settings: Settings) -> None:
         raise ValueError("an orderbook file needs recorded flow: give its message file as flow")
     if settings.start is not None and not settings.flow:
         raise ValueError("a start time needs recorded flow; the simulated market starts at 09:30")
+
+
+def _check_with_bars(settings: Settings) -> None:
+    reasons = {
+        "flow scenario pace orderbook": "the bars are the market",
+        "minutes": "give the first and the last date instead",
+        "delay_ms": "each order arrives at the next open",
+        "interval": "the strategy gets the bars as they are",
+    }
+    for names, why in reasons.items():
+        for name in names.split():
+            if getattr(settings, name) != getattr(Settings, name):
+                raise ValueError(f"leave out {name} in a backtest on bars: {why}")
+    if any(_prices(settings).values()):
+        raise ValueError("bars have their own prices: name only the symbols")
+    if settings.cash < 1:
+        raise ValueError(f"cash is {settings.cash}: a return needs at least 1")
 
 
 def _prices(settings: Settings) -> Mapping[str, float | None]:
@@ -224,6 +306,7 @@ def _recorded(settings: Settings) -> tuple[BacktestMarket, RecordedFlow | None, 
     if len(survey.profiles) > MOST_SYMBOLS:
         found = f"{path} has {len(survey.profiles):,} symbols"
         raise ValueError(f"{found}: select at most {MOST_SYMBOLS} of them")
+    assert not isinstance(settings.start, str | date), "_check refuses it"
     start_ns = survey.first_ns if settings.start is None else round(settings.start * SECOND_NS)
     end_ns = survey.last_ns + 1
     if start_ns >= end_ns:
@@ -239,12 +322,15 @@ def _recorded(settings: Settings) -> tuple[BacktestMarket, RecordedFlow | None, 
 
 
 def _market(
-    market: type[M], instruments: Sequence[Instrument], settings: Settings, start_ns: int
+    market: type[M],
+    instruments: Sequence[Instrument],
+    settings: Settings,
+    start_ns: int,
+    rules: MarginRules = _RULES_OF_A_DAY,
 ) -> M:
-    """Liquidation is off, so the account has no orders but those of the strategy."""
     kind = AccountType.MARGIN if settings.margin else AccountType.CASH
     funds = {ACCOUNT: Funds(kind, round(float(settings.cash) * UNIT))}
-    margin = SetMarginRules(CommandKind.SET_MARGIN_RULES, *US_RULES._replace(liquidates=0))
+    margin = SetMarginRules(CommandKind.SET_MARGIN_RULES, *rules)
     return market(instruments, funds, _fee_rates(settings), [margin], start_ns)
 
 

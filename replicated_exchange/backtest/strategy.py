@@ -4,28 +4,32 @@ from __future__ import annotations
 
 import warnings
 from collections.abc import Callable
+from datetime import datetime
+from itertools import islice
 from random import Random
-from typing import Final, TypedDict, Unpack
+from typing import Final, Unpack, cast
 
-from replicated_exchange.arguments import UNIT, price_units, whole_shares
-from replicated_exchange.backtest.desk import Desk, Order, check_callback
-from replicated_exchange.backtest.views import Fill, Quote, Trade, day_seconds, quote_view
+from replicated_exchange.arguments import UNIT
+from replicated_exchange.backtest.desk import BARS_KEPT, Desk, check_callback
+from replicated_exchange.backtest.orders import Order
+from replicated_exchange.backtest.views import Bar, Fill, Quote, Trade, day_seconds, quote_view
+from replicated_exchange.clients.order_fields import OrderOptions, Price
 from replicated_exchange.market.messages import SECOND_NS
-from replicated_exchange.matching.types import OrderType, TimeInForce
-from replicated_exchange.oms.terms import NO_TERMS, Instruction, Terms
 
 SHORTEST_INTERVAL_S: Final = 0.001
-_TIMES_IN_FORCE: Final = {"day": TimeInForce.DAY, "ioc": TimeInForce.IOC, "fok": TimeInForce.FOK}
+_NO_BARS: Final = (
+    "on_bar is not an event handler in this run, which has no bars: add --interval 1m, or in a "
+    "backtest --bars FILE. Python has the arguments `interval` and `bars`"
+)
 
 
-class OrderOptions(TypedDict, total=False):
-    """The keyword arguments of `buy` and `sell`."""
+class _Time:
+    """Unlike a property, it yields to an attribute that a strategy has given the same name."""
 
-    time_in_force: str
-    post_only: bool
-    hidden: bool
-    display: int
-    stop_price: float
+    def __get__(self, strategy: Strategy | None, owner: type) -> datetime:
+        if strategy is None:
+            return cast(datetime, self)
+        return strategy._running.timeline.moment(strategy._running.floor.now_ns)
 
 
 class Strategy:
@@ -50,6 +54,9 @@ class Strategy:
     def on_start(self) -> None:
         """The run starts. The books may still be empty."""
 
+    def on_bar(self, bar: Bar) -> None:
+        """A bar has ended. A run has bars if it is given a file of them, or an interval."""
+
     def on_quote(self, quote: Quote) -> None:
         """The best prices, their sizes, the levels within `depth` or the state have changed."""
 
@@ -71,17 +78,18 @@ class Strategy:
     # ---- orders ----
 
     def buy(
-        self, symbol: str, quantity: int, price: float | str, **options: Unpack[OrderOptions]
+        self, symbol: str, quantity: int | None, price: Price, **options: Unpack[OrderOptions]
     ) -> Order:
-        """Send a limit order, or a market order with the price "market"."""
-        return self._place(symbol, True, quantity, price, options)
+        """Send a limit order, or a market order with the price "market". The options are those of
+        `Trader.buy`."""
+        return self._running.place(self._known(symbol), True, quantity, price, options)
 
     def sell(
-        self, symbol: str, quantity: int, price: float | str, **options: Unpack[OrderOptions]
+        self, symbol: str, quantity: int | None, price: Price, **options: Unpack[OrderOptions]
     ) -> Order:
         """The same for a sale. A sale is short if it exceeds the held shares that are not yet
         offered."""
-        return self._place(symbol, False, quantity, price, options)
+        return self._running.place(self._known(symbol), False, quantity, price, options)
 
     def orders(self, symbol: str | None = None) -> list[Order]:
         """The orders that may still trade, the oldest first."""
@@ -102,6 +110,13 @@ class Strategy:
         """The latest quote that has arrived."""
         return quote_view(self._running.quote(self._known(symbol)))
 
+    def bars(self, symbol: str, count: int = BARS_KEPT) -> list[Bar]:
+        """The latest `count` bars that have ended, or all if they are fewer; the oldest first."""
+        if isinstance(count, float) or not 0 <= count <= BARS_KEPT:
+            raise ValueError(f"count is {count!r}: give a whole number up to {BARS_KEPT:,}")
+        bars = self._running.bars[self._known(symbol)]
+        return list(bars) if count >= len(bars) else list(islice(reversed(bars), count))[::-1]
+
     def tick_size(self, symbol: str) -> float:
         """Each price must be a multiple of this."""
         return self._running.floor.tickers[self._known(symbol)].instrument.tick_size / UNIT
@@ -121,9 +136,12 @@ class Strategy:
 
     # ---- time ----
 
+    time = _Time()
+    """The present date and time, in the zone of the market."""
+
     @property
     def now(self) -> float:
-        """Seconds since midnight: 34200.0 is 09:30."""
+        """Seconds since midnight of the first day: 34200.0 is 09:30."""
         return day_seconds(self._running.floor.now_ns)
 
     @property
@@ -163,42 +181,22 @@ class Strategy:
             raise ValueError(f"{symbol!r} is not in this market: use one of self.symbols")
         return symbol
 
-    def _place(
-        self, symbol: str, is_buy: bool, quantity: int, price: float | str, options: OrderOptions
-    ) -> Order:
-        if unknown := options.keys() - OrderOptions.__optional_keys__:
-            known = ", ".join(OrderOptions.__annotations__)
-            raise TypeError(f"an order has no option {min(unknown)!r}: the options are {known}")
-        if price is None:  # a market order by accident would be expensive
-            raise ValueError(
-                'price is None, perhaps from an empty side of a quote: give a price, or "market"'
-            )
-        limit = 0 if price == "market" else price_units("price", price)
-        named = options.get("time_in_force", "day")
-        if (time_in_force := _TIMES_IN_FORCE.get(str(named).lower())) is None:
-            raise ValueError(f'time_in_force is {named!r}: give "day", "ioc" or "fok"')
-        terms = _terms(options)
-        order_type = 0
-        if terms.stop_price:
-            order_type = OrderType.STOP_LIMIT if limit else OrderType.STOP
-        return self._running.place(
-            *(self._known(symbol), is_buy, whole_shares("quantity", quantity), limit),
-            *(int(time_in_force), int(order_type), None if terms == NO_TERMS else terms),
-        )
 
-
-def check_new(strategy: Strategy) -> None:
+def check_new(strategy: Strategy, has_bars: bool) -> None:
     """Raise ValueError unless this strategy can start."""
     if not isinstance(strategy, Strategy) or hasattr(strategy, "_desk"):
         raise ValueError("each run needs a new instance of a Strategy, such as MyStrategy()")
     for name in dir(Strategy):
-        if name.startswith("on_"):
+        if name.startswith("on_") and (has_bars or name != "on_bar"):
             check_callback(name, getattr(strategy, name))
 
 
-def unknown_events(strategy: type[Strategy]) -> list[str]:
+def unknown_events(strategy: type[Strategy], has_bars: bool) -> list[str]:
     """A warning for each method that looks like an event, such as `on_tick`, but is none."""
-    return [
+    lacks_bars = (
+        not has_bars and callable(strategy.on_bar) and strategy.on_bar is not Strategy.on_bar
+    )
+    return [_NO_BARS] * lacks_bars + [
         f"{name} is not an event handler, so only a timer such as `every` can call it"
         for name in sorted(set(dir(strategy)) - set(dir(Strategy)))
         if (name.startswith("on_") or name == "next")
@@ -206,9 +204,11 @@ def unknown_events(strategy: type[Strategy]) -> list[str]:
     ]
 
 
-def warn_of_unknown_events(strategy: Strategy) -> None:
+def warn_of_unknown_events(strategy: Strategy, has_bars: bool) -> None:
     """For the functions that users call. The commands print these warnings themselves."""
-    for sentence in unknown_events(type(strategy)):
+    for sentence in (
+        unknown_events(type(strategy), has_bars) if isinstance(strategy, Strategy) else ()
+    ):
         warnings.warn(sentence, stacklevel=3)
 
 
@@ -216,13 +216,3 @@ def attach(strategy: Strategy, desk: Desk, end_ns: float, seed: int) -> None:
     """Give a strategy its market."""
     strategy._desk, strategy._end_ns = desk, end_ns
     strategy.random = Random(f"{seed} strategy")
-
-
-def _terms(options: OrderOptions) -> Terms:
-    stop_price, display = options.get("stop_price"), options.get("display")
-    return Terms(
-        stop_price=0 if stop_price is None else price_units("stop_price", stop_price),
-        display_qty=0 if display is None else whole_shares("display", display),
-        instructions=Instruction.POST_ONLY * bool(options.get("post_only"))
-        + Instruction.HIDDEN * bool(options.get("hidden")),
-    )

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import replace
-from datetime import datetime
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -13,6 +12,7 @@ import click
 
 from replicated_exchange.arguments import UNIT
 from replicated_exchange.commands import strategy_files as files
+from replicated_exchange.commands.bars_options import BarFiles, bars_options
 from replicated_exchange.commands.play import chosen_orderbook, orderbook_options
 from replicated_exchange.exchange.commands.options import (
     EXIT_USAGE,
@@ -34,8 +34,12 @@ def _cash(ctx: click.Context, param: click.Parameter, text: str) -> float:
     return amount / UNIT
 
 
-def _seconds(ctx: click.Context, param: click.Parameter, moment: datetime | None) -> int | None:
-    return None if moment is None else moment.hour * 3600 + moment.minute * 60 + moment.second
+def _start(ctx: click.Context, param: click.Parameter, text: str | None) -> int | str | None:
+    """Seconds since midnight, or the text of a date."""
+    if text is None or text[:4].isdecimal():
+        return text
+    moment = click.DateTime(("%H:%M", "%H:%M:%S")).convert(text, param, ctx)
+    return int(moment.hour * 3600 + moment.minute * 60 + moment.second)
 
 
 def register(cli: click.Group) -> None:
@@ -44,16 +48,17 @@ def register(cli: click.Group) -> None:
     @verb(
         cli,
         "backtest",
-        "exchange backtest quoter.py --minutes 30 --set size=200",
+        "exchange backtest crossover.py --bars AAPL.csv --plot result.png",
         shared=(report_option,),
     )
     @files.strategy_options
+    @bars_options
     @click.option(
         "--symbols",
         multiple=True,
         metavar="A=PRICE,B",
         callback=files.symbols_of,
-        help="The instruments.  [default: AAPL=100; all of --flow]",
+        help="The instruments.  [default: AAPL=100; all of --bars or --flow]",
     )
     @click.option(
         "--minutes",
@@ -86,11 +91,12 @@ def register(cli: click.Group) -> None:
     @click.option(
         "--from",
         "start",
-        type=click.DateTime(("%H:%M", "%H:%M:%S")),
-        metavar="HH:MM",
-        callback=_seconds,
-        help="Start trading at this time of --flow; earlier rows build the book.",
+        metavar="TIME",
+        callback=_start,
+        help="Start trading on this date of --bars, or at HH:MM of --flow. Earlier bars are the "
+        "history, and earlier rows build the book.",
     )
+    @click.option("--to", "end", metavar="TIME", help="The last date of --bars.")
     @click.option(
         "--cash",
         default="100,000",
@@ -136,9 +142,10 @@ def register(cli: click.Group) -> None:
         plot: Path | None,
         orderbook: Path | None,
         no_orderbook: bool,
+        bars: BarFiles | None,
         **options: Any,
     ) -> None:
-        """Run a strategy against simulated traders or recorded flow.
+        """Run a strategy on candles, simulated traders or recorded flow.
 
         STRATEGY.py defines a class that extends replicated_exchange.Strategy. It trades in
         virtual time through the exchange's own rules, with delays, fees and margin. No exchange
@@ -159,9 +166,13 @@ def register(cli: click.Group) -> None:
         inputs: list[Path | str | None] = [file, settings.flow, settings.scenario]
         if settings.flow:
             inputs.append(orderbook_of(Path(settings.flow), settings.orderbook))
+        inputs += bars.paths if bars else ()
         files.check_outputs({"--fills": fills, "--plot": plot}, inputs)
+        if bars:
+            settings = replace(settings, bars=bars.read(list(settings.symbols)))
 
-        run = partial(_load_and_run, partial(files.load, file, class_name, values, plot), settings)
+        load = partial(files.load, file, class_name, values, plot, settings.has_bars)
+        run = partial(_load_and_run, load, settings)
         if runs == 1:
             strategy, result = run(settings.seed)
             heading = _heading(strategy.__name__, settings, runs)
@@ -227,9 +238,12 @@ def _heading(name: str, settings: Settings, runs: int) -> list[str]:
         market += f" in the scenario {settings.scenario}"
     seed = f", seed {settings.seed}" if runs == 1 else ""
     account = f"{'margin' if settings.margin else 'cash'} account"
+    title, delay = f"{name} against {market}{seed}", f"delay {settings.delay_ms:g} ms; "
+    if isinstance(bars := settings.bars, dict):
+        named = ", ".join(bars) if len(bars) <= 5 else f"{len(bars)} instruments"
+        title, delay = f"{name} on the bars of {named}", ""
     return [
-        f"{name} against {market}{seed}",
-        f"{account} with {format_amount(round(settings.cash * UNIT))}; "
-        f"delay {settings.delay_ms:g} ms; "
+        title,
+        f"{account} with {format_amount(round(settings.cash * UNIT))}; {delay}"
         f"fees {settings.add_fee} to add and {settings.remove_fee} to remove",
     ]

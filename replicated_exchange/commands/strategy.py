@@ -33,6 +33,7 @@ from replicated_exchange.exchange.output import say
 _OF_A_BACKTEST: Final = {
     "--runs": "a live market cannot be repeated",
     "--pace --scenario": "start simulated traders with `exchange sim traders`",
+    "--bars --to": "play bars with `exchange sim traders --bars`, and add --interval 1m here",
     "--flow --from": "play recorded flow with `exchange sim play`",
     "--cash --margin --no-margin": "the account of the API key has its own cash and type",
     "--delay-ms": "the network sets the delay",
@@ -93,6 +94,7 @@ def register(cli: click.Group) -> None:
         class_name: str,
         symbols: Sequence[str],
         minutes: float | None,
+        interval: str | None,
         seed: int,
         keep_orders: bool,
         urls: Sequence[str],
@@ -122,13 +124,15 @@ def register(cli: click.Group) -> None:
         files.check_outputs({"--fills": fills, "--plot": plot}, [file, config.source])
         is_secure = cacert is not None or any(each.scheme == "https" for each in addresses)
         with files.as_sentences(), _exchange_errors():
-            strategy = files.load(file, class_name, values, plot)
+            strategy = files.load(file, class_name, values, plot, interval is not None)
             random.seed(seed)  # for a strategy that uses the module's functions
             instance = files.instance_of(strategy)
             key_id, secret = key.values()
             texts = [each.geturl() for each in addresses]
             with connect(texts, key_id, secret, tls=tls if is_secure else None) as trader:
-                live = StrategyRun(trader._core, trader._call, instance, symbols, minutes, seed)
+                live = StrategyRun(
+                    trader._core, trader._call, instance, symbols, minutes, seed, interval
+                )
                 heading = f"{strategy.__name__} for account {trader.account} at {trader.url}"
                 for number in (signal.SIGTERM, getattr(signal, "SIGHUP", signal.SIGTERM)):
                     if signal.getsignal(number) is not signal.SIG_IGN:  # as by nohup

@@ -62,7 +62,12 @@ def _pairs(ctx: click.Context, param: click.Parameter, texts: tuple[str, ...]) -
 
 
 def strategy_options(function: Function) -> Function:
-    """The file, --set and --class, given as `file`, `values` and `class_name`."""
+    """The file, --set, --class and --interval, as `file`, `values`, `class_name`, `interval`."""
+    function = click.option(
+        "--interval",
+        type=click.Choice(("1m", "5m", "15m", "1h", "1d")),
+        help="Call on_bar with bars of this length, from the market's trades.",
+    )(function)
     function = click.option(
         "--class", "class_name", default="", help="The strategy, if the file has several."
     )(function)
@@ -99,7 +104,12 @@ def check_outputs(outputs: dict[str, Path | None], inputs: list[Path | str | Non
 
 
 def load(
-    file: Path, class_name: str, values: dict[str, str], plot: Path | None, warns: bool = True
+    file: Path,
+    class_name: str,
+    values: dict[str, str],
+    plot: Path | None,
+    has_bars: bool,
+    warns: bool = True,
 ) -> type[Strategy]:
     """The strategy of a file, with its parameters. Raises ValueError."""
     from replicated_exchange.backtest import loading, picture
@@ -110,7 +120,7 @@ def load(
     with _users_code(f"{file} cannot be loaded"):
         module = loading.run_file(file)
     strategy = loading.with_parameters(loading.strategy_class(module, class_name), values)
-    for sentence in unknown_events(strategy) if warns else ():
+    for sentence in unknown_events(strategy, has_bars) if warns else ():
         say(f"warning: {sentence}")
     return strategy
 

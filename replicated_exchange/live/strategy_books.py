@@ -6,7 +6,7 @@ from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator
 from typing import Final
 
-from replicated_exchange.backtest.desk import Order
+from replicated_exchange.backtest.orders import Order
 from replicated_exchange.market.floor import Floor
 from replicated_exchange.market.messages import MILLISECOND_NS, Levels
 from replicated_exchange.matching.types import BUY, SELL

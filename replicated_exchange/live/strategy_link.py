@@ -14,6 +14,7 @@ from typing import Any, Final, NamedTuple
 from zoneinfo import ZoneInfo
 
 from replicated_exchange.arguments import DECIMALS, UNIT
+from replicated_exchange.backtest.views import Bar
 from replicated_exchange.clients import tasks
 from replicated_exchange.clients.async_trader import ORDER_IS_CLOSED, AsyncTrader
 from replicated_exchange.clients.errors import (
@@ -22,13 +23,12 @@ from replicated_exchange.clients.errors import (
     Rejected,
     Unavailable,
 )
-from replicated_exchange.clients.order_fields import OrderOptions
 from replicated_exchange.clients.orders import Order, Update
 from replicated_exchange.clients.values import Book, Instrument, Portfolio, Quote, Trade, time_of
 from replicated_exchange.cluster.machine import system
+from replicated_exchange.live.strategy_bars import LiveBars
 from replicated_exchange.market.messages import Cancel, Enter, Reduce, Replace, Request, SetState
-from replicated_exchange.matching.types import BUY, Side, TimeInForce
-from replicated_exchange.oms.terms import NO_TERMS, Instruction
+from replicated_exchange.matching.types import BUY, OrderType, Side
 from replicated_exchange.protocols.event_positions import Position, reaches
 
 STALE_S: Final = 5.0
@@ -73,6 +73,7 @@ class Start(NamedTuple):
     time: datetime
     loop_s: float
     statement: Statement
+    bars: list[Bar]
 
 
 class News(NamedTuple):
@@ -91,7 +92,7 @@ class StrategyLink:
     """Only `notes`, `number_of` and `warning` are used by the strategy's thread."""
 
     def __init__(self, trader: AsyncTrader) -> None:
-        self.notes = deque[Refusal | Trade]()
+        self.notes = deque[Refusal | Trade | list[Bar]]()
         self._statement: Statement | None = None
         self._trader, self._stream = trader, trader._stream
         self._prefix = f"strategy-{system.token_hex(8)}-"
@@ -99,6 +100,8 @@ class StrategyLink:
         """The first one is under way."""
         self._orders: dict[int, Order] = {}
         """The entered orders that may be open, by their number on the floor."""
+        self._named: dict[str, int] = {}
+        """The numbers of the orders by the client order IDs that the strategy has chosen."""
         self._changes = 0
         self._shown: dict[str, tuple[Quote, Book] | None] = {}
         self._volumes: dict[str, int] = {}
@@ -110,6 +113,8 @@ class StrategyLink:
 
     def number_of(self, order: Order) -> int:
         """The number of an order of this strategy on its floor; 0 for any other order."""
+        if order.client_order_id in self._named:
+            return self._named[order.client_order_id]
         before, _, rest = order.client_order_id.partition(self._prefix)
         return 0 if before or not rest else int(rest.partition("-")[0])
 
@@ -126,7 +131,9 @@ class StrategyLink:
             raise ValueError(f"the key belongs to a {self._trader.role}: use the key of a trader")
         return await self._trader._listed(symbols)
 
-    async def start(self, instruments: list[Instrument], trades: bool) -> Start:
+    async def start(
+        self, instruments: list[Instrument], trades: bool, interval: str | None
+    ) -> Start:
         """Raises Unavailable without market data."""
         stream, symbols = self._stream, [each.symbol for each in instruments]
         self._shown = dict.fromkeys(symbols)
@@ -137,12 +144,17 @@ class StrategyLink:
         statement = await self._read_account()
         clock = await self._trader.get("/v1/time")
         now = time_of(clock).astimezone(ZoneInfo(clock["timeZone"]))
+        loop_s = asyncio.get_running_loop().time()
+        bars = LiveBars(self._trader, symbols, interval, now) if interval else None
+        history = await bars.history() if bars else []
         self._spawn(self._send_requests())
+        if bars:
+            self._spawn(self._follow_bars(bars))
         self._spawn(self._follow_account())
         if trades:
             self._since, self._volumes = now, {x: stream.quotes[x].volume for x in symbols}
             self._spawn(self._follow_trades())
-        return Start(now, asyncio.get_running_loop().time(), statement)
+        return Start(now, loop_s, statement, history)
 
     async def step(self, requests: list[Request], position: Position, until_s: float) -> News:
         """Queue requests, and wait for news until a time of the loop. Raises ExchangeError."""
@@ -277,7 +289,14 @@ class StrategyLink:
                 return
             if asyncio.get_running_loop().time() - since_s > STALE_S:
                 raise Rejected(_STALE, reason="STALE")
-            self._orders[request.order] = await _until_known(self._call_for(request, order))
+            if name := _options(request).get("client_order_id"):
+                await self._reserve(name, request.order)
+            order = self._orders[request.order] = await _until_known(self._call_for(request, order))
+            if isinstance(request, Enter) and request.ticket:
+                for leg, order_id in zip(request.ticket.exits, order.linked_ids, strict=True):
+                    while leg.order not in self._orders:
+                        with suppress(Unavailable):
+                            self._orders[leg.order] = await self._trader.order(order_id)
         except Rejected as refusal:
             if refusal.code != ORDER_IS_CLOSED:
                 self._refuse(request, refusal.reason or str(refusal), refusal)
@@ -285,6 +304,18 @@ class StrategyLink:
                 await self._send(since_s, Cancel("", request.order))
         except Unavailable as error:
             self._refuse(request, "UNAVAILABLE", error)
+
+    async def _reserve(self, name: str, number: int) -> None:
+        """The exchange would answer a used ID with its first order, as after a restart."""
+        try:
+            await self._trader.order(client_order_id=name)
+        except Rejected:
+            self._named[name] = number
+            if len(self._named) > WAITING_MAX:
+                del self._named[next(iter(self._named))]
+        else:
+            text = f"an order of today has the client order ID {name!r}: choose another"
+            raise Rejected(text, reason="DUPLICATE_CL_ORD_ID")
 
     def _refuse(
         self, request: Enter | Reduce | Replace | Cancel, reason: str, error: ExchangeError
@@ -297,13 +328,18 @@ class StrategyLink:
         trader, name = self._trader, f"{self._prefix}{request.order}"
         if isinstance(request, Enter):
             send = trader.buy if request.side == BUY else trader.sell
-            limit = _amount(request.price) or "market"
-            return partial(send, request.symbol, request.quantity, limit, **_options(request, name))
+            is_to_limit = request.order_type == OrderType.MARKET_TO_LIMIT
+            limit = _amount(request.price) or ("market_to_limit" if is_to_limit else "market")
+            usual = {"client_order_id": name, "short": request.side == Side.SELL_SHORT}
+            options: dict[str, Any] = usual | _options(request)
+            quantity = None if "notional" in options else request.quantity
+            return partial(send, request.symbol, quantity, limit, **options)
         assert order is not None, "a change has its order"
         self._changes += 1
         price = _amount(request.price) if isinstance(request, Replace) else None
         name += f"-{self._changes}"
-        return partial(trader.replace, order, request.quantity, price, client_order_id=name)
+        options = {"client_order_id": name} | _options(request)
+        return partial(trader.replace, order, request.quantity, price, **options)
 
     # ---- what the stream does not have ----
 
@@ -321,6 +357,11 @@ class StrategyLink:
                 del self._orders[number]
             with suppress(Unavailable):
                 self._statement = await self._read_account()
+
+    async def _follow_bars(self, bars: LiveBars) -> None:
+        async for ended in bars.follow():
+            self.notes.append(ended)
+            self._stream.wake()
 
     async def _follow_trades(self) -> None:
         """The stream has only the volume, so the trades are read when that has changed."""
@@ -359,14 +400,6 @@ def _amount(units: int) -> Decimal | None:
     return DECIMALS.divide(units, UNIT) if units else None
 
 
-def _options(request: Enter, name: str) -> OrderOptions:
-    terms = request.terms or NO_TERMS
-    return OrderOptions(
-        client_order_id=name,
-        short=request.side == Side.SELL_SHORT,
-        time_in_force=TimeInForce(request.time_in_force).name,
-        stop_price=_amount(terms.stop_price),
-        display=terms.display_qty or None,
-        post_only=bool(terms.instructions & Instruction.POST_ONLY),
-        hidden=bool(terms.instructions & Instruction.HIDDEN),
-    )
+def _options(request: Enter | Reduce | Replace) -> dict[str, Any]:
+    more = request.ticket if isinstance(request, Enter) else getattr(request, "amendment", None)
+    return {name: x for name, x in more.options.items() if x is not None} if more else {}

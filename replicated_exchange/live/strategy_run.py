@@ -14,12 +14,14 @@ from decimal import Decimal
 from typing import Final
 
 from replicated_exchange.arguments import DECIMALS, UNIT
-from replicated_exchange.backtest import Fill, Result, Strategy
-from replicated_exchange.backtest.desk import Desk, Order
+from replicated_exchange.backtest import Bar, Fill, Result, Strategy
+from replicated_exchange.backtest.desk import Desk
+from replicated_exchange.backtest.orders import Order
 from replicated_exchange.backtest.result import Recorder
 from replicated_exchange.backtest.run import MOST_SYMBOLS
 from replicated_exchange.backtest.strategy import attach, check_new
-from replicated_exchange.backtest.views import MIDNIGHT_NS, day_seconds
+from replicated_exchange.backtest.trade_bars import check_interval
+from replicated_exchange.backtest.views import Timeline, day_seconds
 from replicated_exchange.clients import values
 from replicated_exchange.clients.async_trader import AsyncTrader
 from replicated_exchange.clients.errors import ExchangeError, OutcomeUnknown
@@ -67,7 +69,10 @@ class StrategyRun:
         symbols: Sequence[str],
         minutes: float | None,
         seed: int,
+        interval: str | None = None,
     ) -> None:
+        check_new(strategy, interval is not None)
+        check_interval(interval)
         _check(strategy, symbols, minutes)
         self.result: Result | None = None
         self._link, self._call, self._seed = StrategyLink(trader), call, seed
@@ -75,11 +80,9 @@ class StrategyRun:
         if len(listed) > MOST_SYMBOLS:
             raise ValueError(f"there are {len(listed):,} symbols: select at most {MOST_SYMBOLS}")
         wants_trades = type(strategy).on_trade is not Strategy.on_trade
-        start = call(self._link.start(listed, wants_trades))
-        time = start.time
-        seconds = time.hour * 3600 + time.minute * 60 + time.second
-        # The floor counts from a midnight of its own.
-        start_ns = MIDNIGHT_NS + seconds * SECOND_NS + time.microsecond * 1_000
+        start = call(self._link.start(listed, wants_trades, interval))
+        timeline = Timeline(start.time)
+        start_ns = timeline.time_ns(start.time)
         self._start_s, self._position = start.loop_s, start.statement.sequence
         self._end_ns = math.inf if minutes is None else start_ns + round(minutes * 60 * SECOND_NS)
         self._floor = Floor(map(_instrument, listed), start_ns, has_delays=False)
@@ -100,7 +103,11 @@ class StrategyRun:
             self._take_market(quote, book)
         self._recorder = Recorder(self._floor, self._books.levels)
         answers = lambda _: self._reason, self._equity
-        self._desk = Desk(self._floor, strategy, 0, 0, strategy.depth, *answers)
+        self._desk = Desk(
+            self._floor, strategy, 0, 0, strategy.depth, *answers, timeline, has_bars=bool(interval)
+        )
+        for bar in start.bars:
+            self._desk.bars[bar.symbol].append(bar)
         self._take_statement(start.statement)
         # The statement has the fills so far, or the next one corrects it.
         self._position = news.position
@@ -173,7 +180,7 @@ class StrategyRun:
                     self._call(self._link.pause(1.1 * LAG_NS / SECOND_NS))
                     news = self._call(self._link.news(self._position))
                     self._take(news, self._time_of(news))
-            self.result = self._recorder.result(self._seed, desk.order_count, desk.cash, None)
+            self.result = self._recorder.result(self._seed, desk, desk.cash, None)
 
     def _equity(self) -> int:
         desk, worth_of = self._desk, self._recorder.worth_of
@@ -207,6 +214,8 @@ class StrategyRun:
         for note in notes:
             if isinstance(note, values.Trade):
                 floor.schedule(now_ns, self._take_trade, (note,))
+            elif isinstance(note, list):
+                floor.schedule(now_ns, self._take_bars, (note,))
         self._act(now_ns)
         if news.statement is not None and news.statement is not self._statement:
             self._take_statement(news.statement)
@@ -235,6 +244,16 @@ class StrategyRun:
             messages.Trade(now_ns, trade.symbol, side=0, quantity=trade.quantity, price=price)
         )
 
+    def _take_bars(self, bars: list[Bar]) -> None:
+        """Of the bars that an outage has held up, only the last one of each instrument is an event.
+        The orders for the others would be late, and could not see each other's fills."""
+        latest: dict[str, Bar] = {}
+        for bar in bars:
+            if bar.symbol in latest:
+                self._desk.bars[bar.symbol].append(latest[bar.symbol])
+            latest[bar.symbol] = bar
+        self._desk.take_bars(list(latest.values()))
+
     # ---- orders ----
 
     def _take_refusal(self, refusal: Refusal) -> None:
@@ -261,13 +280,17 @@ class StrategyRun:
         is_open = update.status in ("open", "partially_filled")
         if number and is_open:
             self._numbers[order_id] = number
+            if (first := self._desk.open_orders.get(number)) and first.status == "sent":
+                exits = (each._order.number for each in first.exits)
+                self._numbers.update(zip(update.order.linked_ids, exits, strict=False))
         if fill is not None:
             self._last_fill = later(self._last_fill, update.sequence)
             self._take_fill(number, fill, is_busted=update.event == "busted")
         elif update.event != "rejected":  # its refusal has the sentence
             kind = ReportKind.REPLACED if is_open else ReportKind.CANCELED
             leaves = update.quantity - update.filled
-            self._floor.deliver(Report(kind, number, leaves, _units(update.price)))
+            stop_price = _units(update.order.stop_price) if is_open else 0
+            self._floor.deliver(Report(kind, number, leaves, _units(update.price), 0, stop_price))
 
     def _take_fill(self, number: int, fill: values.Fill, *, is_busted: bool) -> None:
         price, fee = _units(fill.price), _units(fill.fee)
@@ -287,7 +310,7 @@ class StrategyRun:
         if is_busted and key in self._fills:
             shown, order = self._fills.pop(key)
             self._recorder.remove_fill(shown)
-            order._take_bust(fill.quantity)
+            self._desk.take_bust(order, fill.quantity, price)
         sign = -1 if is_busted else 1
         bought = sign * (fill.quantity if side == "buy" else -fill.quantity)
         self._desk.holding(fill.symbol).position += bought
@@ -313,7 +336,6 @@ class StrategyRun:
 
 
 def _check(strategy: Strategy, symbols: Sequence[str], minutes: float | None) -> None:
-    check_new(strategy)
     if not 0 <= strategy.depth <= STREAMED_LEVELS:
         raise ValueError(
             f"depth is {strategy.depth}, and a running exchange streams {STREAMED_LEVELS} levels: "

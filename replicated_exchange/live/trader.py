@@ -124,18 +124,20 @@ class Trader:
         minutes: float | None = None,
         seed: int = 1,
         keep_orders: bool = False,
+        interval: str | None = None,
     ) -> Result:
         """Run a new instance of a strategy in the calling thread, for `minutes` or until Ctrl-C.
 
         Without `symbols` it sees all instruments. Its open orders are canceled at the end, unless
         `keep_orders` is set. Raises StrategyError after that for an exception of the strategy.
+        With an `interval` such as "1m", it gets the candles of that length as bars.
         A second Ctrl-C stops the cancels, and raises KeyboardInterrupt with advice.
         """
         from replicated_exchange.backtest.strategy import warn_of_unknown_events
         from replicated_exchange.live.strategy_run import StrategyRun
 
-        warn_of_unknown_events(strategy)
-        return StrategyRun(self._core, self._call, strategy, symbols, minutes, seed).run(
+        warn_of_unknown_events(strategy, interval is not None)
+        return StrategyRun(self._core, self._call, strategy, symbols, minutes, seed, interval).run(
             keep_orders
         )
 

@@ -74,7 +74,7 @@ class Order:
 
     def __init__(self, agent: Agent, request: Enter, holding: Holding) -> None:
         self.agent, self.holding = agent, holding
-        _, self.number, self.symbol, self.side, quantity, self.price, time_in_force, _, _ = request
+        _, self.number, self.symbol, self.side, quantity, self.price, time_in_force = request[:7]
         self.leaves = self.executed = 0
         self.is_canceling = False
         self.prices: dict[int, int] | None = None
@@ -182,10 +182,14 @@ class Agent:
         kind = order_type or (LIMIT if price else MARKET)
         number = next(floor.order_numbers)
         request = Enter(account, number, symbol, side, quantity, price, time_in_force, kind, terms)
-        order = Order(self, request, floor.holding(account, symbol))
-        self.orders[number] = floor.orders[number] = order
         floor.unanswered[number] = floor.now_ns
         self.send(request)
+        return self.track(request)
+
+    def track(self, request: Enter) -> Order:
+        """Take the reports of an order from now on."""
+        order = Order(self, request, self.floor.holding(self.account, request.symbol))
+        self.orders[order.number] = self.floor.orders[order.number] = order
         return order
 
     def cancel(self, order: Order) -> None:

@@ -5,8 +5,9 @@ Prices and amounts are in 1/10,000, quantities are shares, and times are ns sinc
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from enum import IntEnum
-from typing import Final, NamedTuple, TypeAlias
+from typing import Any, Final, NamedTuple, TypeAlias
 
 from replicated_exchange.oms.terms import Terms
 
@@ -27,6 +28,26 @@ class Enter(NamedTuple):
     time_in_force: int
     order_type: int
     terms: Terms | None
+    ticket: Ticket | None = None
+
+
+class Ticket(NamedTuple):
+    """The options of a strategy's order, as `Trader.buy` takes them, and those of them that OUCH
+    cannot carry. Only the drivers of strategies read it."""
+
+    options: Mapping[str, Any]
+    notional: int
+    reduces_only: bool
+    order_class: int
+    exits: tuple[Enter, ...]
+
+
+class Amendment(NamedTuple):
+    """The same for `Trader.replace`. The values are those of oms.commands.ChangeOrder."""
+
+    options: Mapping[str, Any]
+    time_in_force: int | None
+    terms: tuple[int | None, ...]
 
 
 class Cancel(NamedTuple):
@@ -51,6 +72,7 @@ class Replace(NamedTuple):
     order: int
     quantity: int
     price: int
+    amendment: Amendment | None = None
 
 
 class SetState(NamedTuple):
@@ -71,7 +93,7 @@ class ReportKind(IntEnum):
     CANCELED = 3  # code: CancelReason, or 0
     REJECTED = 4  # code: RejectReason, or 0
     REDUCED = 5  # quantity: the shares taken off
-    REPLACED = 6  # quantity: the open shares; price
+    REPLACED = 6  # quantity: the open shares; price; code: the stop price, or 0
     CHANGE_REJECTED = 7  # the order stays as it was; code: RejectReason, or 0
     LOST = 8  # no answer has come, and the order counts as ended
 

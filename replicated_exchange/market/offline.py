@@ -32,7 +32,14 @@ from replicated_exchange.oms import commands
 from replicated_exchange.oms.accounts.fee_rates import RateRow
 from replicated_exchange.oms.accounts.limits import AccountType
 from replicated_exchange.oms.commands import CHANNEL_BITS, Command, CommandKind
-from replicated_exchange.oms.events import Event, EventKind, Liquidity, OrderExecuted, TradingState
+from replicated_exchange.oms.events import (
+    Event,
+    EventKind,
+    Liquidity,
+    OrderExecuted,
+    OrderReplaced,
+    TradingState,
+)
 from replicated_exchange.oms.handlers.fair_access import next_release_ns
 from replicated_exchange.oms.handlers.market import clock_is_due
 from replicated_exchange.oms.state.reference_data import (
@@ -46,6 +53,8 @@ START_NS: Final = 1_767_623_400 * SECOND_NS
 """Monday, 5 January 2026, 09:30 in New York."""
 SCENARIO_REASON: Final = "SIM"
 """The reason code of the trading states that agents set."""
+BY_NAME: Final = -1
+"""The channel of an order that has its number as a name, and is changed by its ID."""
 
 _LARGEST_VALUE: Final = 10**15
 _CONTINUE_NS: Final = 100_000
@@ -54,6 +63,7 @@ _ENTER: Final = int(CommandKind.ENTER_NUMBERED_ORDER)
 _REDUCE: Final = int(CommandKind.REDUCE_NUMBERED_ORDER)
 _REPLACE: Final = int(CommandKind.REPLACE_NUMBERED_ORDER)
 _FEE: Final = OrderExecuted._fields.index("fee")
+_TERMS: Final = OrderReplaced._fields.index("terms")
 _TAKING: Final = (Liquidity.REMOVED, Liquidity.REMOVED_AT_MIDPOINT)
 
 Observer: TypeAlias = Callable[[int, Sequence[Event]], None]
@@ -222,14 +232,23 @@ class OfflineMarket:
 
     # ---- requests to commands ----
 
+    def _new_number(self) -> int:
+        self._last_number += 1
+        return self._last_number
+
+    def _register(self, request: Enter, channel: int = BY_NAME) -> int:
+        """The number with which the exchange will answer an order."""
+        number = self._new_number()
+        self._by_order[request.order] = self._by_number[number] = _Open(request, channel, number)
+        return number
+
     def _enter(self, request: Enter) -> None:
-        account, order, symbol, side, quantity, price, time_in_force, order_type, terms = request
+        account, _, symbol, side, quantity, price, time_in_force, order_type, terms, _ = request
         state = self.machine.state
         if account not in state.sessions:
             self.add_account(account)
-        self._last_number = number = self._last_number + 1
         channel = state.days_before << CHANNEL_BITS
-        self._by_order[order] = self._by_number[number] = _Open(request, channel, number)
+        number = self._register(request, channel)
         command: Command = (
             *(_ENTER, account, channel, number, symbol),
             *(int(side), int(order_type), int(time_in_force), quantity, price, 0, 0, ""),
@@ -252,7 +271,7 @@ class OfflineMarket:
         elif channel >> CHANNEL_BITS != self.machine.state.days_before:
             self._change_by_id(request, known)
         elif isinstance(request, Replace):
-            self._last_number = number = known.replacing = self._last_number + 1
+            number = known.replacing = self._new_number()
             self._by_number[number] = known
             entered = known.request
             time_in_force = int(entered.time_in_force)
@@ -265,13 +284,12 @@ class OfflineMarket:
 
     def _change_by_id(self, request: Cancel | Reduce | Replace, known: _Open) -> None:
         """The number of an order names it only on its first trading day."""
-        self._last_number += 1
-        head = request.account, 0, f"change-{self._last_number}", known.order_id
+        head = request.account, 0, f"change-{self._new_number()}", known.order_id
         if isinstance(request, Cancel):
             self.command(commands.CancelOrderById(CommandKind.CANCEL_ORDER_BY_ID, *head))
         else:
-            price = request.price if isinstance(request, Replace) else None
-            new = 0, request.quantity, price, None, (), b"", 0
+            price, more = request[3:] if isinstance(request, Replace) else (None, None)
+            new = 0, request.quantity, price or None, *(more[1:] if more else (None, ())), b"", 0
             self.command((int(CommandKind.CHANGE_ORDER), *head, *new))
 
     def _set_state(self, request: SetState) -> None:
@@ -359,7 +377,8 @@ class OfflineMarket:
 
     def _replaced(self, event: Event) -> None:
         if known := self._by_order_id.get(event[3]):
-            self._report(known, ReportKind.REPLACED, event[12], event[10])
+            stop_price = event[_TERMS][0] if len(event) > _TERMS and event[_TERMS] else 0
+            self._report(known, ReportKind.REPLACED, event[12], event[10], 0, stop_price)
             known.number = known.replacing or known.number
             self._release(known)
             if not event[12]:

@@ -370,3 +370,55 @@ def test_the_command(live, tmp_path):
     with start("--cash", "5") as child:
         said = child.communicate(timeout=scaled(60))[1]
     assert (child.returncode, "--cash is for `exchange backtest`" in said) == (2, True)
+
+
+def test_the_exits_of_a_bracket_are_orders_of_the_strategy(ann, bob):
+    bob.sell("AAPL", 20, 100)
+    exits = {"take_profit": 105, "stop_loss": 95, "time_in_force": "gtc"}
+    script = Script(
+        lambda s: s.buy("AAPL", 10, "market", client_order_id="mine", **exits),
+        lambda s: s.orders()[1].replace(stop_price=97),
+        lambda s: s.buy("AAPL", 10, "market", take_profit=106),
+        lambda s: bob.buy("AAPL", 10, 105),
+        lambda s: s.buy("AAPL", 10, "market", stop_loss=120),
+    )
+    found = run(ann, script)
+    assert [(x.status, x.stop_price) for x in found.all_orders] == [
+        *(("filled", None), ("filled", None), ("canceled", 97)),
+        *(("filled", None), ("canceled", None), ("rejected", None), ("rejected", 120)),
+    ]
+    assert [each[0] for each in script.told].count("rejected") == 1
+    assert (found.realized_profit, ann.open_orders()) == (50, [])
+    assert ann.order(client_order_id="mine").filled == 10
+
+
+def test_an_amount_a_closing_order_and_an_id_of_an_earlier_run(ann, bob):
+    bob.sell("AAPL", 50, 100)
+    bob.buy("AAPL", 50, 92)
+    amount = lambda s: s.buy("AAPL", None, "market", notional=1_099, client_order_id="a")  # noqa: E731
+    script = Script(amount, lambda s: s.sell("AAPL", 10, "market", reduce_only=True))
+    run(ann, script, 4)
+    assert script.told[:2] == [("filled", 10, 100, 10), ("filled", 10, 92, 0)]
+    run(ann, again := Script(amount), 3)
+    assert "choose another" in again.told[0][1]
+
+
+def test_candles_are_the_bars_of_a_strategy():
+    class Dips(Script):
+        def on_bar(self, bar):
+            self.told.append((f"{self.time:%H:%M:%S}", [x.close for x in self.bars("AAPL")]))
+            self.buy("AAPL", 1, bar.close * 0.987)
+
+    with Exchange(start="2027-03-01T10:00", seed=1) as exchange:
+        one, other = exchange.trader("ACC1"), exchange.trader("ACC2")
+
+        def trade(price):
+            one.buy("AAPL", 1, price)
+            other.sell("AAPL", 1, price, short=True)
+
+        trade(100)
+        exchange.advance(seconds=60)
+        trade(101)
+        found = run(one, dips := Dips(lambda _: trade(102)), 125, interval="1m")
+    assert dips.told[:-1] == [("10:02:00", [100, 102])]
+    assert [(x.price, x.status) for x in found.all_orders] == [(100.67, "canceled")]

@@ -1,0 +1,314 @@
+"""The market of a backtest on bars: its days, auctions and margin, and when a request arrives.
+
+The path within a bar is invented, and a strategy that could trade on it would buy at each low. So a
+new or changed order arrives only at an open. A cancel takes effect at once.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Container, Iterable, Sequence
+from contextlib import ExitStack
+from typing import Any, Final
+
+from replicated_exchange.backtest.bar_book import ALL, OTHERS, BarBook
+from replicated_exchange.backtest.desk import ACCOUNT
+from replicated_exchange.backtest.market import BacktestMarket
+from replicated_exchange.market.messages import (
+    SECOND_NS,
+    Cancel,
+    Enter,
+    Reduce,
+    Replace,
+    Report,
+    ReportKind,
+    SetState,
+    Trade,
+)
+from replicated_exchange.matching.types import BUY, OrderType, TimeInForce
+from replicated_exchange.oms.commands import ClockTick, Command, CommandKind, EndDay
+from replicated_exchange.oms.commands.marks import SetMark
+from replicated_exchange.oms.events import CancelReason, Event, TradingState
+from replicated_exchange.oms.events.table import decode
+from replicated_exchange.oms.linked_orders import Link, LinkRole
+from replicated_exchange.oms.state.reference_data import HIGHEST_QUANTITY, Instrument
+from replicated_exchange.oms.state.trading_state import price_band
+
+ROUNDS: Final = 3
+"""At one open, the strategy can answer the reports of its orders, and then those of the answers."""
+WAITING_MAX: Final = 10_000
+_BAND_BPS: Final = 1_000
+_LIQUIDATION_ROUNDS: Final = 20
+
+
+def bar_instruments(symbols: Iterable[str]) -> list[Instrument]:
+    """Adjusted prices are on no tick. The first bar replaces the reference price."""
+    return [
+        Instrument(symbol, locate, 1, 1, 100, _BAND_BPS, HIGHEST_QUANTITY)
+        for locate, symbol in enumerate(symbols, 1)
+    ]
+
+
+class BarMarket(BacktestMarket):
+    """Takes `bar_instruments`. `spread_cost` is what the strategy's fills have cost beyond the
+    prices of the path. `adopt` numbers an order with which the exchange liquidates."""
+
+    adopt: Callable[[Enter], Enter]
+
+    def __init__(self, instruments: Sequence[Instrument], *arguments: Any) -> None:
+        self.spread_cost = self.expired_exits = 0
+        self.liquidations: list[int] = []
+        self._waiting: list[Enter | Reduce | Replace] = []
+        super().__init__(instruments, *arguments)
+        for account in OTHERS.values():
+            self.add_account(account)
+        self.books = {x.symbol: BarBook(self, x.symbol, self._new_number) for x in instruments}
+        ledger = self.machine.state.ledger
+        assert ledger is not None, "an offline market tracks balances"
+        self._ledger = ledger
+        self._is_day_over = False
+
+    def pass_to(self, time_ns: int) -> None:
+        """Let the strategy do all that is due. Timers that fall between two calls run now."""
+        floor = self.floor
+        floor.now_ns = time_ns
+        if floor.orders and self.machine.state.expiries.is_due(time_ns):
+            self.command(ClockTick(CommandKind.CLOCK_TICK))
+        if floor.next_ns <= time_ns:
+            floor.unanswered.clear()  # an order that waits for its bar is not lost
+            self.run(time_ns)
+
+    def trade_at_open(self, books: Sequence[BarBook], starts_day: bool) -> None:
+        """The prices of `books` have jumped to their opens."""
+        now_ns = self.floor.now_ns
+        self.pass_to(now_ns)
+        if not (self.floor.orders or self._is_called):
+            self._waiting.clear()
+            return
+        self._start_day()
+        self._send_waiting(lambda request: not isinstance(request, Enter))
+        for book in books:
+            if starts_day and any(_is_for_the_open(x, book) for x in self._waiting):
+                self._auction(book, TradingState.OPENING_AUCTION)
+            elif book.is_crossed():
+                self._auction(book, TradingState.AUCTION_CALL)
+            book.trade(book.price)
+        for _ in range(ROUNDS):
+            if self._send_waiting(lambda request: not _is_for_the_open(request)):
+                for book in books:
+                    book.trade(book.price)
+            if self._is_called:
+                self._liquidate()
+            self.pass_to(now_ns)
+            if not self._waiting:
+                break
+
+    def trade_at_close(self, book: BarBook) -> None:
+        if book.listing.for_close:
+            self._auction(book, TradingState.CLOSING_AUCTION)
+
+    def end_day(self, traded: Container[str]) -> None:
+        """Day orders expire, and the account is valued. A day in which nothing could happen to it
+        is left out, until `_start_day` needs its close."""
+        for each in list(self._waiting):
+            if isinstance(each, Enter) and each.symbol not in traded and _is_for_a_day(each):
+                self._change(Cancel(ACCOUNT, each.order))
+        self._is_day_over = True
+        account = self._ledger.accounts[ACCOUNT]
+        is_short = any(each.holding.position < 0 for each in self.books.values())
+        if self._by_order or account.cash < 0 or is_short:
+            self._start_day()
+
+    def _start_day(self) -> None:
+        if self._is_day_over:
+            self._is_day_over = False
+            for book in self.books.values():
+                if book.holding.position or book.listing.order_count:
+                    self._mark(book, book.seen_price if book.bar else book.price)
+            self.command(EndDay(CommandKind.END_DAY))
+            self._set_state(SetState("", TradingState.TRADING))
+
+    def command(self, command: Command) -> Sequence[Event]:
+        """Long work ends at once, since no time passes at a point of the path."""
+        self._is_continuing = True
+        events = self._apply(command)
+        while (more := self.machine.continuation()) is not None:
+            self._apply(more)
+        self._is_continuing = False
+        return events
+
+    # ---- requests ----
+
+    def _enter(self, request: Enter) -> None:
+        self._wait(request)
+
+    def _change(self, request: Cancel | Reduce | Replace) -> None:
+        if not isinstance(request, Cancel):
+            self._wait(request)
+        elif request.order in self._by_order:
+            super()._change(request)
+        else:  # as in the exchange, the cancel of an exit ends its whole list
+            for first in [x for x in self._waiting if request.order in _numbers(x)]:
+                self._waiting.remove(first)
+                self.floor.report(self.floor.now_ns, Report(ReportKind.CANCELED, first.order))
+
+    def _wait(self, request: Enter | Reduce | Replace) -> None:
+        if len(self._waiting) == WAITING_MAX:
+            raise ValueError(f"{WAITING_MAX:,} requests wait for the next bar: send fewer")
+        self._waiting.append(request)
+
+    def _send_waiting(self, is_due: Callable[[Enter | Reduce | Replace], bool]) -> bool:
+        """Return whether any was sent. A change waits for the entry of its order."""
+        waiting, self._waiting, has_sent = self._waiting, [], False
+        for request in waiting:
+            if (order := self.floor.orders.get(request.order)) is None:
+                continue
+            book = self.books[order.symbol]
+            is_at_open = book.bar is not None and book.opened_ns == self.floor.now_ns
+            is_known = isinstance(request, Enter) or request.order in self._by_order
+            if is_at_open and is_known and is_due(request):
+                self._send(book, request, order.side == BUY, marks_all=not has_sent)
+                has_sent = True
+            else:
+                self._waiting.append(request)
+        return has_sent
+
+    def _send(
+        self, book: BarBook, request: Enter | Reduce | Replace, is_buy: bool, *, marks_all: bool
+    ) -> None:
+        """The strategy has chosen its prices before the gap, so the gap rejects none of them."""
+        for each in self.books.values() if marks_all else (book,):
+            if each is book or each.holding.position:
+                self._mark(each, each.price)
+        listing = book.listing
+        if _is_for_the_open(request):
+            assert isinstance(request, Enter)
+            super()._enter(request)
+            return
+        with book.quoted(_unknown_shares(request)):
+            low, high = price_band(book.seen_price, _BAND_BPS)
+            for buys, limit in _limits(request, is_buy):
+                if buys:
+                    listing.band_high = max(listing.band_high, min(high, limit))
+                else:
+                    listing.band_low = min(listing.band_low, max(low, limit))
+            low, high = sorted((book.seen_price, book.price))
+            if any(low <= stop <= high for stop in self._passed_stops(request, book.price)):
+                listing.last_price = book.seen_price
+            if isinstance(request, Enter):
+                super()._enter(request)
+            else:
+                super()._change(request)
+
+    def _passed_stops(self, request: Enter | Reduce | Replace, price: int) -> list[int]:
+        """The prices of the request's stop-losses that `price` would trigger."""
+        stops: list[tuple[int, int | None]] = []
+        if isinstance(request, Enter) and request.ticket:
+            stops = [(x.side, x.terms.stop_price) for x in request.ticket.exits if x.terms]
+        elif isinstance(request, Replace) and request.amendment:
+            stops = [(self.floor.orders[request.order].side, request.amendment.terms[0])]
+        return [x for side, x in stops if x and (price >= x if side == BUY else price <= x)]
+
+    # ---- auctions and margin ----
+
+    def _auction(self, book: BarBook, call: TradingState) -> None:
+        book.withdraw()
+        book.set_last_price()
+        self._set_state(SetState(book.symbol, call))
+        if call == TradingState.OPENING_AUCTION:
+            self._send_waiting(lambda request: _is_for_the_open(request, book))
+        book.join_auction()
+        self._set_state(SetState(book.symbol, TradingState.TRADING))
+        book.withdraw()
+
+    def _mark(self, book: BarBook, price: int) -> None:
+        if not self._ledger.securities[book.symbol].mark == book.listing.mark_price == price:
+            self.command(SetMark(CommandKind.SET_MARK, book.symbol, price, True))
+
+    @property
+    def _is_called(self) -> bool:
+        return ACCOUNT in self._ledger.calls.open
+
+    def _liquidate(self) -> None:
+        held = [each for each in self.books.values() if each.bar and each.holding.position]
+        with ExitStack() as quotes:
+            for book in held:
+                self._mark(book, book.price)
+                quotes.enter_context(book.quoted(ALL))
+            for _ in range(min(len(held), _LIQUIDATION_ROUNDS)):
+                self._ledger.calls.visited_ns = self.floor.now_ns - SECOND_NS
+                self.command(ClockTick(CommandKind.CLOCK_TICK))
+
+    # ---- events ----
+
+    def _accepted(self, event: Event) -> None:
+        if event[1] == ACCOUNT and not event[2].isdecimal():
+            it = decode(event)
+            facts = it.symbol, it.side, it.quantity, it.price, it.time_in_force, it.order_type
+            number = self._register(self.adopt(Enter(ACCOUNT, 0, *facts, None)))
+            self.liquidations.append(self.floor.now_ns)
+            event = (*event[:2], str(number), *event[3:])
+        super()._accepted(event)
+
+    def _executed(self, event: Event) -> None:
+        if event[1] == ACCOUNT:
+            book, is_buy, (quantity, price) = self.books[event[5]], event[6] == BUY, event[16:18]
+            book.note_fill(is_buy, quantity, price)
+            self.spread_cost += (quantity if is_buy else -quantity) * (price - book.price)
+            super()._executed(event)
+
+    def _canceled(self, event: Event) -> None:
+        if event[1] == ACCOUNT:
+            it = decode(event)
+            is_exit = it.link and Link(*it.link).role != LinkRole.ENTRY
+            if is_exit and it.reason == CancelReason.EXPIRED and not Link(*it.link).is_held:
+                self.expired_exits += 1
+            super()._canceled(event)
+
+    def _tick(self) -> None:
+        """The clock has no work between the points of the path."""
+
+    def _show_book(self, symbol: str) -> None:
+        """Market data comes from the BarBook, which also knows the orders that have not entered."""
+
+    def _show_trade(self, trade: Trade, event: Event) -> None:
+        """See `_show_book`."""
+
+    def _state_changed(self, event: Event) -> None:
+        """See `_show_book`."""
+
+    def _auction_ended(self, event: Event) -> None:
+        """See `_show_book`."""
+
+
+def _numbers(request: Enter | Reduce | Replace) -> list[int]:
+    """The orders that a request enters."""
+    if not isinstance(request, Enter):
+        return []
+    return [x.order for x in (request, *(request.ticket.exits if request.ticket else ()))]
+
+
+def _limits(request: Enter | Reduce | Replace, is_buy: bool) -> list[tuple[bool, int]]:
+    """Each limit of a request, with whether it is that of a purchase."""
+    if isinstance(request, Reduce):
+        return []
+    exits = request.ticket.exits if isinstance(request, Enter) and request.ticket else ()
+    limits = (is_buy, request.price), *((each.side == BUY, each.price) for each in exits)
+    return [each for each in limits if each[1]]
+
+
+def _is_for_a_day(request: Enter) -> bool:
+    return request.time_in_force not in (TimeInForce.GTC, TimeInForce.GTD)
+
+
+def _is_for_the_open(request: object, book: BarBook | None = None) -> bool:
+    if not isinstance(request, Enter) or request.time_in_force != TimeInForce.AT_THE_OPEN:
+        return False
+    return book is None or request.symbol == book.symbol
+
+
+def _unknown_shares(request: Enter | Reduce | Replace) -> int:
+    """The shares that a request may need beyond those of the open orders."""
+    if not isinstance(request, Enter):
+        return request.quantity
+    is_amount = request.ticket and request.ticket.notional
+    return ALL if is_amount else int(request.order_type == OrderType.PEGGED)

@@ -1,0 +1,150 @@
+"""The result of a backtest on bars. Positions count at the closes, which no order changes."""
+
+from __future__ import annotations
+
+from array import array
+from collections.abc import Sequence
+from dataclasses import replace
+from itertools import accumulate, pairwise
+from math import sqrt
+from statistics import fmean, stdev
+from typing import Final
+
+from replicated_exchange.arguments import UNIT
+from replicated_exchange.backtest.bar_book import BarBook
+from replicated_exchange.backtest.bar_market import BarMarket
+from replicated_exchange.backtest.positions import Worth
+from replicated_exchange.backtest.result import Curves, Performance, Recorder, Result
+from replicated_exchange.backtest.views import Timeline, clock
+from replicated_exchange.bars.series import DAY_S
+
+INVENTED: Final = (
+    "The path within each bar is invented: the open, the nearer extreme, the other extreme and the "
+    "close. The spread and the depth are estimated from the volume."
+)
+_YEAR_S: Final = 365.25 * DAY_S
+_SHORTEST_YEARS: Final = 0.25
+"""A shorter run has no return for a year."""
+_HIGH_FEES: Final = 0.001
+_SATURDAY: Final = 5
+
+
+class BarRecorder(Recorder):
+    """Has a sample at the start, and one at the end of each bar."""
+
+    def __init__(self, market: BarMarket, cash: int) -> None:
+        self._market, self._cash = market, cash
+        self._held = array("d")
+        """The worth of buy-and-hold for each unit of cash."""
+        self._fill_counts = array("q")
+        self._day_ends = [0]
+        """The places of their samples."""
+        super().__init__(market.floor, lambda *_: ())
+
+    def note_open(self, book: BarBook) -> None:
+        account = self._accounts[book.symbol]
+        account.first_price = account.first_price or book.price
+
+    def note_close(self, ends_day: bool) -> None:
+        if ends_day:
+            self._day_ends.append(len(self._times))
+        self._sample()
+
+    def seen_profit(self) -> int:
+        holdings = ((book.holding, book.price) for book in self._market.books.values())
+        return sum(each.cash + each.position * price for each, price in holdings)
+
+    def dated(self, result: Result, timeline: Timeline, length_s: int, notes: list[str]) -> Result:
+        """`result` with datetimes, and with the figures that only bars have."""
+        moment, cash = timeline.moment_after, self._cash / UNIT
+        times = [moment(each) for each in result.curves.times]
+        equities = [(self._cash + each) / UNIT for each in self._profits]
+        held = [cash * each for each in self._held]
+        if length_s > DAY_S:
+            periods = _YEAR_S / length_s
+        else:
+            starts = (moment(result.curves.times[at] - 1) for at in self._day_ends[1:])
+            saturdays = sum(each.weekday() == _SATURDAY for each in starts)
+            periods = 365 if saturdays > len(self._day_ends) / 10 else 252
+        measures = self._day_ends, periods, (result.end - result.start) / _YEAR_S
+        for order in result.all_orders:
+            order.time = moment(order.time)
+        return replace(
+            result,
+            start=times[0],
+            end=times[-1],
+            fills=[each._replace(time=moment(each.time)) for each in result.fills],
+            curves=Curves(**result.curves | {"times": times}, equities=equities, buy_and_hold=held),
+            performance=performance_of(equities, *measures),
+            buy_and_hold=performance_of(held, *measures),
+            spread_cost=self._market.spread_cost / UNIT,
+            notes=[INVENTED, *notes, *self._warnings(result, timeline)],
+        )
+
+    def _warnings(self, result: Result, timeline: Timeline) -> list[str]:
+        warnings = []
+        if times := self._market.liquidations:
+            warnings.append(
+                "Margin calls have made the exchange close positions, for the first time at "
+                f"{clock(timeline.moment(times[0]))}."
+            )
+        if self._market.expired_exits:
+            warnings.append(
+                "A stop_loss or take_profit has expired with its day, while its position stayed "
+                'open. To keep exits overnight, add time_in_force="gtc" to their order.'
+            )
+        cheap = [x for x in result.fills if x.price < 3 and abs(x.fee) > 0]
+        if any(abs(x.fee) > _HIGH_FEES * x.quantity * x.price for x in cheap):
+            warnings.append(
+                f"Shares have traded for as little as {min(x.price for x in cheap):.4f}, where a "
+                "fee per share weighs much. For adjusted prices, give the fees as percentages."
+            )
+        return warnings
+
+    def _price(self, symbol: str) -> int:
+        return self._market.books[symbol].price
+
+    def _positions(self, symbol: str, times: Sequence[float]) -> list[int]:
+        """A fill at an open can have the time of the close before it, so times cannot decide."""
+        signed = (
+            x.quantity * (x.symbol == symbol) * (1 if x.side == "buy" else -1) for x in self._fills
+        )
+        after = [0, *accumulate(signed)]
+        return [after[count] for count in self._fill_counts]
+
+    def _sample_each_second(self) -> None:
+        for account in self._accounts.values():
+            account.first_price = 0
+        self._sample()
+
+    def _sample(self) -> None:
+        profit, held = 0, 0.0
+        for symbol, account in self._accounts.items():
+            price, position = self._price(symbol), account.position
+            account.worth = Worth(position.shares * price, 0)
+            profit += position.cash + account.worth.amount
+            held += price / account.first_price if account.first_price else 1
+            self._prices[symbol].append(price)
+        for series in (self._held, self._fill_counts):
+            del series[len(self._times) :]  # `result` takes the last sample again
+        self._fill_counts.append(len(self._fills))
+        self._times.append(self._floor.now_ns)
+        self._profits.append(profit)
+        self._held.append(held / len(self._accounts))
+
+
+def performance_of(
+    equities: Sequence[float], day_ends: Sequence[int], periods: float, years: float
+) -> Performance:
+    """`periods` of a year lie between the places `day_ends`. The first equity is above 0."""
+    growth, highs = equities[-1] / equities[0], accumulate(equities, max)
+    drawdown = max(1 - each / high for each, high in zip(equities, highs, strict=True))
+    days = [equities[at] for at in day_ends]
+    returns = [after / before - 1 for before, after in pairwise(days)] if min(days) > 0 else []
+    deviation = stdev(returns) if len(returns) > 1 else 0
+    return Performance(
+        total_return=growth - 1,
+        annual_return=max(growth, 0) ** (1 / years) - 1 if years >= _SHORTEST_YEARS else None,
+        drawdown=drawdown,
+        sharpe=fmean(returns) / deviation * sqrt(periods) if deviation else None,
+    )

@@ -1,0 +1,68 @@
+"""The candles of a running exchange as the bars of a strategy."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator, Sequence
+from contextlib import suppress
+from datetime import UTC, datetime, timedelta
+from operator import attrgetter
+from typing import Final
+
+from replicated_exchange.backtest.trade_bars import INTERVALS_S
+from replicated_exchange.backtest.views import Bar, moment_of, ns_of
+from replicated_exchange.clients.async_trader import AsyncTrader
+from replicated_exchange.clients.errors import Unavailable
+from replicated_exchange.clients.values import time_of
+from replicated_exchange.oms.calendar import Calendar
+
+LAG: Final = timedelta(seconds=0.5)
+"""The time that the last trades of an interval get to reach its candle."""
+_LOOK_S: Final = 5.0
+"""The exchange's clock decides when a bar has ended, and an embedded one can jump."""
+
+
+class LiveBars:
+    """`now` is the exchange's time, in its zone."""
+
+    def __init__(
+        self, trader: AsyncTrader, symbols: Sequence[str], interval: str, now: datetime
+    ) -> None:
+        self._trader, self._symbols, self._interval = trader, symbols, interval
+        self._zone = now.tzinfo or UTC
+        self._until = self._start_of(now - LAG)
+
+    async def history(self) -> list[Bar]:
+        """The latest 1,000 bars of each instrument that have ended."""
+        return await self._read(None, self._until)
+
+    async def follow(self) -> AsyncIterator[list[Bar]]:
+        """The bars that have ended since, the oldest of each instrument first."""
+        length = timedelta(seconds=INTERVALS_S[self._interval])
+        while True:
+            pause_s = 1.0
+            with suppress(Unavailable):
+                now = time_of(await self._trader.get("/v1/time")) - LAG
+                if (until := self._start_of(now)) > self._until:
+                    bars = await self._read(self._until, until)
+                    self._until = until
+                    yield bars
+                    continue
+                pause_s = (self._start_of(until + 1.5 * length) - now).total_seconds()
+            await asyncio.tasks.sleep(min(max(pause_s, 0.01), _LOOK_S))
+
+    def _start_of(self, moment: datetime) -> datetime:
+        if self._interval == "1d":
+            calendar = Calendar(self._zone)
+            return moment_of(calendar.bounds(calendar.date_of(ns_of(moment)))[0], UTC)
+        length_s = INTERVALS_S[self._interval]
+        return datetime.fromtimestamp(moment.timestamp() // length_s * length_s, UTC)
+
+    async def _read(self, start: datetime | None, end: datetime) -> list[Bar]:
+        prices_of = attrgetter("open", "high", "low", "close")
+        return [
+            Bar._make((x.time.astimezone(self._zone), symbol, *map(float, prices_of(x)), x.volume))
+            for symbol in self._symbols
+            for x in await self._trader.candles(symbol, self._interval, start=start, end=end)
+            if x.time < end
+        ]
