@@ -87,7 +87,7 @@ def round_for_teams(state: ExchangeState, owner: str, number: int) -> answers.Ra
     TO_WEB_GATEWAYS, which only a web gateway's certificate may name."""
     if owner != TO_WEB_GATEWAYS:
         raise ValueError("only a web gateway asks for the ranking")
-    return {**round_facts(state, number), "accounts": list(state.competition.teams)}
+    return {**round_facts(state, number), "accounts": list(state.competition.teams), "resets": ()}
 
 
 def competition_facts(state: ExchangeState) -> answers.Competition:

@@ -80,6 +80,7 @@ def test_teams_start_equal_and_nobody_else_is_ranked(contest):
         "rounds": [],
         "standings": [],
         "accounts": [],
+        "resets": (),
     }
     with pytest.raises(ValueError, match="only a web gateway"):
         round_for_teams(contest.state, "A1", 0)
