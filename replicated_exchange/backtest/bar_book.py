@@ -13,7 +13,7 @@ from typing import Final
 
 from replicated_exchange.backtest.desk import ACCOUNT
 from replicated_exchange.bars.series import Bar
-from replicated_exchange.bars.shape import RecentVolume
+from replicated_exchange.bars.shape import RecentVolume, turning_points
 from replicated_exchange.market.messages import Quote
 from replicated_exchange.market.offline import OfflineMarket
 from replicated_exchange.matching.types import BUY, DAY, LIMIT, SELL, TimeInForce, opposite_side
@@ -43,6 +43,11 @@ class BarBook:
         self.holding = market.floor.holding(ACCOUNT, symbol)
         self.price = self.seen_price = self.day_volume = self.opened_ns = 0
         self.bar: Bar | None = None
+        self.thin_bars = 0
+        """Those in which the strategy has traded more than their volume."""
+        self._points = 0, 0, 0, 0
+        self._is_inside = False
+        """Between the open and the close."""
         self.recent = RecentVolume()
         self._market, self._new_number = market, new_number
         self._taken = {BUY: 0, SELL: 0}
@@ -65,7 +70,30 @@ class BarBook:
         self.bar, self._traded, self._last = bar, 0, 0
         self.opened_ns = self._market.floor.now_ns
 
-    def move(self, target: int) -> None:
+    def step(self, number: int) -> None:
+        """Move to point 1, 2 or 3 of the bar. Its straight lines would flatter stops. So the path
+        goes first to a stop that protects the position, and trails move only at its ends."""
+        bar, held = self.bar, self.holding.position
+        assert bar is not None, "only an open bar has a path"
+        if number == 1:
+            self._points, self._is_inside = turning_points(bar), True
+            worst, best = (bar.low, bar.high) if held > 0 else (bar.high, bar.low)
+            if held and self.listing.stops and any(self.listing.stops.reached(held < 0, worst)):
+                self._points = bar.open, worst, best, bar.close
+        self._move(self._points[number])
+        if number == 3:
+            self._is_inside = False
+            if self._wakes_stops():
+                self.trade(self.price)
+
+    def lies_behind(self, price: int) -> bool:
+        """Whether the bar has this price on the side from which the path has come. The bar does not
+        say whether it returned there."""
+        if self.bar is None or not self._is_inside or not self.bar.low <= price <= self.bar.high:
+            return False
+        return (price < self.price) == (self.bar.open < self.price)
+
+    def _move(self, target: int) -> None:
         """Pass through each price at which an order of the strategy waits."""
         while self.holding.buying or self.holding.selling:
             side = BUY if target < self.price else SELL
@@ -105,6 +133,7 @@ class BarBook:
         self.withdraw()
         self.bar = None
         self.recent.add(bar)
+        self.thin_bars += 0 < bar.volume < self._traded
         self.day_volume += bar.volume
         for side, taken in self._taken.items():
             if taken:
@@ -228,7 +257,10 @@ class BarBook:
     # ---- the orders of the strategy ----
 
     def _wakes_stops(self) -> bool:
-        return not self.listing.stops.quiet_low <= self.price <= self.listing.stops.quiet_high
+        stops, price = self.listing.stops, self.price
+        if stops.quiet_low <= price <= stops.quiet_high:
+            return False
+        return not self._is_inside or any(any(stops.reached(x, price)) for x in (True, False))
 
     def _reached(self) -> list[int]:
         bid, ask = self._best_limit(BUY), self._best_limit(SELL)

@@ -26,7 +26,6 @@ from replicated_exchange.market.messages import (
 )
 from replicated_exchange.matching.types import BUY, OrderType, TimeInForce
 from replicated_exchange.oms.commands import ClockTick, Command, CommandKind, EndDay
-from replicated_exchange.oms.commands.marks import SetMark
 from replicated_exchange.oms.events import CancelReason, Event, TradingState
 from replicated_exchange.oms.events.table import decode
 from replicated_exchange.oms.linked_orders import Link, LinkRole
@@ -55,7 +54,7 @@ class BarMarket(BacktestMarket):
     adopt: Callable[[Enter], Enter]
 
     def __init__(self, instruments: Sequence[Instrument], *arguments: Any) -> None:
-        self.spread_cost = self.expired_exits = 0
+        self.spread_cost = self.expired_exits = self.guessed_exits = self._revalued_ns = 0
         self.liquidations: list[int] = []
         self._waiting: list[Enter | Reduce | Replace] = []
         super().__init__(instruments, *arguments)
@@ -65,6 +64,7 @@ class BarMarket(BacktestMarket):
         ledger = self.machine.state.ledger
         assert ledger is not None, "an offline market tracks balances"
         self._ledger = ledger
+        ledger.revalue_ns = 0  # a close that was left out has the time of the next open
         self._is_day_over = False
 
     def pass_to(self, time_ns: int) -> None:
@@ -77,21 +77,26 @@ class BarMarket(BacktestMarket):
             floor.unanswered.clear()  # an order that waits for its bar is not lost
             self.run(time_ns)
 
-    def trade_at_open(self, books: Sequence[BarBook], starts_day: bool) -> None:
-        """The prices of `books` have jumped to their opens."""
+    def trade_at_open(self, books: Sequence[BarBook], starting: Container[str]) -> None:
+        """The prices of `books` have jumped to their opens. The symbols of `starting` have their
+        opening auction."""
         now_ns = self.floor.now_ns
         self.pass_to(now_ns)
         if not (self.floor.orders or self._is_called):
             self._waiting.clear()
             return
         self._start_day()
+        if self._is_called:
+            self._liquidate()
         self._send_waiting(lambda request: not isinstance(request, Enter))
         for book in books:
-            if starts_day and any(_is_for_the_open(x, book) for x in self._waiting):
+            held = self._position(book)
+            if book.symbol in starting and any(_is_for_the_open(x, book) for x in self._waiting):
                 self._auction(book, TradingState.OPENING_AUCTION)
             elif book.is_crossed():
                 self._auction(book, TradingState.AUCTION_CALL)
             book.trade(book.price)
+            self._fit_closing_orders(book, held)
         for _ in range(ROUNDS):
             if self._send_waiting(lambda request: not _is_for_the_open(request)):
                 for book in books:
@@ -122,17 +127,17 @@ class BarMarket(BacktestMarket):
         if self._is_day_over:
             self._is_day_over = False
             for book in self.books.values():
-                if book.holding.position or book.listing.order_count:
-                    self._mark(book, book.seen_price if book.bar else book.price)
+                book.listing.restart_mark(book.seen_price if book.bar else book.price)
             self.command(EndDay(CommandKind.END_DAY))
             self._set_state(SetState("", TradingState.TRADING))
 
     def command(self, command: Command) -> Sequence[Event]:
-        """Long work ends at once, since no time passes at a point of the path."""
+        """Long work ends at once, since no time passes at a point of the path. Only an entry with
+        a time of its own gets a new budget of work."""
         self._is_continuing = True
-        events = self._apply(command)
+        events = self._apply(command, self.machine.last_time_ns + 1)
         while (more := self.machine.continuation()) is not None:
-            self._apply(more)
+            self._apply(more, self.machine.last_time_ns + 1)
         self._is_continuing = False
         return events
 
@@ -151,6 +156,30 @@ class BarMarket(BacktestMarket):
                 self._waiting.remove(first)
                 self.floor.report(self.floor.now_ns, Report(ReportKind.CANCELED, first.order))
 
+    def _position(self, book: BarBook) -> int:
+        """With the fills whose reports have not reached the strategy."""
+        position = self._ledger.accounts[ACCOUNT].positions.get(book.symbol)
+        return position.quantity if position else 0
+
+    def _fit_closing_orders(self, book: BarBook, held: int) -> None:
+        """A market order that was to close the `held` shares must not open a position, because an
+        exit has closed them in the gap."""
+        left = max(self._position(book) * (1 if held > 0 else -1), 0)
+        for each in list(self._waiting) if left < abs(held) else ():
+            if not isinstance(each, Enter) or each.symbol != book.symbol:
+                continue
+            closes = (each.side == BUY) == (held < 0) and each.quantity <= abs(held)
+            is_plain = not (each.ticket and (each.ticket.exits or each.ticket.notional))
+            if closes and is_plain and each.order_type == OrderType.MARKET:
+                if not left:
+                    self._change(Cancel(ACCOUNT, each.order))
+                elif left < each.quantity:
+                    self._waiting[self._waiting.index(each)] = each._replace(quantity=left)
+                    lowered = Report(ReportKind.REDUCED, each.order, each.quantity - left)
+                    self.floor.report(self.floor.now_ns, lowered)
+                left = max(left - each.quantity, 0)
+                held += each.quantity if held < 0 else -each.quantity
+
     def _wait(self, request: Enter | Reduce | Replace) -> None:
         if len(self._waiting) == WAITING_MAX:
             raise ValueError(f"{WAITING_MAX:,} requests wait for the next bar: send fewer")
@@ -166,19 +195,15 @@ class BarMarket(BacktestMarket):
             is_at_open = book.bar is not None and book.opened_ns == self.floor.now_ns
             is_known = isinstance(request, Enter) or request.order in self._by_order
             if is_at_open and is_known and is_due(request):
-                self._send(book, request, order.side == BUY, marks_all=not has_sent)
+                self._send(book, request, order.side == BUY)
                 has_sent = True
             else:
                 self._waiting.append(request)
         return has_sent
 
-    def _send(
-        self, book: BarBook, request: Enter | Reduce | Replace, is_buy: bool, *, marks_all: bool
-    ) -> None:
+    def _send(self, book: BarBook, request: Enter | Reduce | Replace, is_buy: bool) -> None:
         """The strategy has chosen its prices before the gap, so the gap rejects none of them."""
-        for each in self.books.values() if marks_all else (book,):
-            if each is book or each.holding.position:
-                self._mark(each, each.price)
+        self._revalue()
         listing = book.listing
         if _is_for_the_open(request):
             assert isinstance(request, Enter)
@@ -220,9 +245,13 @@ class BarMarket(BacktestMarket):
         self._set_state(SetState(book.symbol, TradingState.TRADING))
         book.withdraw()
 
-    def _mark(self, book: BarBook, price: int) -> None:
-        if not self._ledger.securities[book.symbol].mark == book.listing.mark_price == price:
-            self.command(SetMark(CommandKind.SET_MARK, book.symbol, price, True))
+    def _revalue(self) -> None:
+        """Let the account count at the present prices, which no trade has shown to the exchange."""
+        if self._revalued_ns != self.floor.now_ns:
+            self._revalued_ns = self.floor.now_ns
+            for book in self.books.values():
+                book.listing.restart_mark(book.price)
+            self.command(ClockTick(CommandKind.CLOCK_TICK))
 
     @property
     def _is_called(self) -> bool:
@@ -232,8 +261,8 @@ class BarMarket(BacktestMarket):
         held = [each for each in self.books.values() if each.bar and each.holding.position]
         with ExitStack() as quotes:
             for book in held:
-                self._mark(book, book.price)
                 quotes.enter_context(book.quoted(ALL))
+            self._revalue()
             for _ in range(min(len(held), _LIQUIDATION_ROUNDS)):
                 self._ledger.calls.visited_ns = self.floor.now_ns - SECOND_NS
                 self.command(ClockTick(CommandKind.CLOCK_TICK))
@@ -254,6 +283,11 @@ class BarMarket(BacktestMarket):
             book, is_buy, (quantity, price) = self.books[event[5]], event[6] == BUY, event[16:18]
             book.note_fill(is_buy, quantity, price)
             self.spread_cost += (quantity if is_buy else -quantity) * (price - book.price)
+            known = self._by_order_id.get(event[3])
+            if known and known.request.ticket and event[11] == quantity:  # its first fill
+                exits = (x for x in known.request.ticket.exits if (x.side == BUY) != is_buy)
+                prices = ((x.terms and x.terms.stop_price) or x.price for x in exits)
+                self.guessed_exits += any(map(book.lies_behind, prices))
             super()._executed(event)
 
     def _canceled(self, event: Event) -> None:

@@ -19,13 +19,14 @@ from replicated_exchange.backtest.views import Timeline, clock
 from replicated_exchange.bars.series import DAY_S
 
 INVENTED: Final = (
-    "The path within each bar is invented: the open, the nearer extreme, the other extreme and the "
-    "close. The spread and the depth are estimated from the volume."
+    "The path within each bar is invented: it runs straight from the open through both extremes "
+    "to the close. The spread and the depth are estimated from the volume."
 )
 _YEAR_S: Final = 365.25 * DAY_S
 _SHORTEST_YEARS: Final = 0.25
 """A shorter run has no return for a year."""
 _HIGH_FEES: Final = 0.001
+_ENDED_NS: Final = 2 * DAY_S * 10**9
 _SATURDAY: Final = 5
 
 
@@ -93,6 +94,23 @@ class BarRecorder(Recorder):
                 "A stop_loss or take_profit has expired with its day, while its position stayed "
                 'open. To keep exits overnight, add time_in_force="gtc" to their order.'
             )
+        if guessed := self._market.guessed_exits:
+            warnings.append(
+                f"Warning: {guessed:,} of the entries filled within a bar that also has the price "
+                "of their exit. The bar does not say which came first, so their profit is a guess. "
+                "Use shorter bars or wider exits."
+            )
+        for symbol, book in self._market.books.items():
+            if book.thin_bars:
+                warnings.append(
+                    f"In {book.thin_bars:,} of the bars of {symbol}, the strategy has traded more "
+                    "than their whole volume. The real market would have given worse prices."
+                )
+            if book.holding.position and book.opened_ns < self._floor.now_ns - _ENDED_NS:
+                warnings.append(
+                    f"The bars of {symbol} end before the run. Its position could not be closed "
+                    "after that, and counts at the last close."
+                )
         cheap = [x for x in result.fills if x.price < 3 and abs(x.fee) > 0]
         if any(abs(x.fee) > _HIGH_FEES * x.quantity * x.price for x in cheap):
             warnings.append(

@@ -17,13 +17,13 @@ from replicated_exchange.backtest.desk import BARS_KEPT, Desk
 from replicated_exchange.backtest.strategy import Strategy
 from replicated_exchange.backtest.views import Timeline, bar_view, moment_of, ns_of
 from replicated_exchange.bars.series import DAY_S, Bar, Series
-from replicated_exchange.bars.shape import turning_points
 from replicated_exchange.market.messages import Quote, Trade
 from replicated_exchange.oms.calendar import Calendar
 
 When = date | datetime | str | None
 _END: Final = -1
 """The step with which a bar ends. Steps 0 to 3 are its turning points."""
+_NEW_YORK: Final = ("America/New_York", "US/Eastern")
 _PROGRESS_STEPS: Final = 5_000
 _start_of: Final = attrgetter("start_ns")
 
@@ -59,11 +59,19 @@ class Played:
         self.timeline = Timeline(moment_of(start_ns, zone))
         self.start_ns, self.end_ns = (x + self.timeline.shift_ns for x in (start_ns, end_ns))
 
-    def steps(self) -> Iterator[tuple[int, int, str, Bar, int, int]]:
-        """Time on the floor, step, symbol, bar, price, and the start of the following bar."""
+    def regular_hours(self, time_ns: int) -> tuple[int, int] | None:
+        """The times of a day's auctions, if its bars may include the extended hours of the US."""
+        timeline = self.timeline
+        if self.length_s >= DAY_S or str(timeline.zone) not in _NEW_YORK:
+            return None
+        opening = timeline.moment(time_ns).replace(hour=9, minute=30, second=0, microsecond=0)
+        return timeline.time_ns(opening), timeline.time_ns(opening.replace(hour=16, minute=0))
+
+    def steps(self) -> Iterator[tuple[int, int, str, Bar, int]]:
+        """Time on the floor, step, symbol, bar, and the start of the following bar."""
         return merge(*map(self._steps_of, self.series), key=itemgetter(0, 1))
 
-    def _steps_of(self, symbol: str) -> Iterator[tuple[int, int, str, Bar, int, int]]:
+    def _steps_of(self, symbol: str) -> Iterator[tuple[int, int, str, Bar, int]]:
         series, shift_ns, places = self.series[symbol], self.timeline.shift_ns, self.places[symbol]
         bars = map(series.__getitem__, places)
         bar = next(bars, None)
@@ -71,9 +79,9 @@ class Played:
             later = next(bars, None)
             next_ns = later.start_ns + shift_ns if later else 2**63
             start_ns, quarter_ns = bar.start_ns + shift_ns, (bar.end_ns - bar.start_ns) // 4
-            for step, price in enumerate(turning_points(bar)):
-                yield start_ns + step * quarter_ns, step, symbol, bar, price, next_ns
-            yield bar.end_ns + shift_ns, _END, symbol, bar, bar.close, next_ns
+            for step in range(4):
+                yield start_ns + step * quarter_ns, step, symbol, bar, next_ns
+            yield bar.end_ns + shift_ns, _END, symbol, bar, next_ns
             bar = later
 
 
@@ -121,6 +129,9 @@ class BarRun:
         self._next_ns: dict[str, int] = {}
         """The start of the present or the next bar of each instrument."""
         self._opened_today: set[str] = set()
+        self._started_today: set[str] = set()
+        """Those that have had the bar of their opening auction."""
+        self._regular_hours = 0, 0
         for symbol, series in played.series.items():
             places, book = played.places[symbol], market.books[symbol]
             for place in range(max(places.start - BARS_KEPT, 0), places.start):
@@ -135,13 +146,13 @@ class BarRun:
         for number, ((now_ns, step), rows) in enumerate(groupby(played.steps(), itemgetter(0, 1))):
             market.floor.now_ns = now_ns
             if step == 0:
-                self._open([(books[symbol], bar) for _, _, symbol, bar, _, _ in rows])
+                self._open([(books[symbol], bar) for _, _, symbol, bar, _ in rows])
             elif step == _END:
-                self._close([(books[symbol], next_ns) for _, _, symbol, _, _, next_ns in rows])
+                self._close([(books[symbol], next_ns) for _, _, symbol, _, next_ns in rows])
             else:
                 market.pass_to(now_ns)
-                for _, _, symbol, bar, price, _ in rows:
-                    books[symbol].move(price)
+                for _, _, symbol, bar, _ in rows:
+                    books[symbol].step(step)
                     self._show(books[symbol], bar, step)
                 market.pass_to(now_ns)
             if on_progress and number % _PROGRESS_STEPS == 0:
@@ -150,24 +161,31 @@ class BarRun:
             on_progress(1.0)
 
     def _open(self, opening: Sequence[tuple[BarBook, Bar]]) -> None:
-        now_ns, starts_day = self._market.floor.now_ns, False
+        now_ns, starting = self._market.floor.now_ns, []
         if not self._opened_today:
             self._day_end_ns = self._played.timeline.next_midnight_ns(now_ns)
+            self._regular_hours = self._played.regular_hours(now_ns) or (0, self._day_end_ns)
+            self._started_today.clear()
         for book, bar in opening:
             if book.symbol not in self._opened_today:
                 self._opened_today.add(book.symbol)
-                book.day_volume, starts_day = 0, True
+                book.day_volume = 0
+            end_ns = now_ns + bar.end_ns - bar.start_ns
+            if book.symbol not in self._started_today and end_ns > self._regular_hours[0]:
+                self._started_today.add(book.symbol)
+                starting.append(book.symbol)
             book.open(bar)
             self._recorder.note_open(book)
             self._show(book, bar, 0)
-        self._market.trade_at_open([book for book, _ in opening], starts_day)
+        self._market.trade_at_open([book for book, _ in opening], starting)
 
     def _close(self, closing: Sequence[tuple[BarBook, int]]) -> None:
         market, desk, now_ns = self._market, self._desk, self._market.floor.now_ns
         is_long, bars = self._played.length_s >= DAY_S, []
         for book, next_ns in closing:
             self._next_ns[book.symbol] = next_ns
-            if is_last := is_long or next_ns >= self._day_end_ns:
+            is_last = is_long or next_ns >= self._day_end_ns
+            if is_long or book.opened_ns < self._regular_hours[1] <= next_ns:
                 market.trade_at_close(book)
             zone = self._played.series[book.symbol].zone
             bars.append(bar_view(book.symbol, book.close(is_last), zone))

@@ -30,7 +30,7 @@ from replicated_exchange.market import floor as market_floor
 from replicated_exchange.market import messages
 from replicated_exchange.market.floor import Agent, Floor
 from replicated_exchange.market.messages import Enter, Replace, Report, ReportKind
-from replicated_exchange.matching.types import BUY, Side
+from replicated_exchange.matching.types import BUY, MARKET, Side, TimeInForce
 from replicated_exchange.oms.linked_orders import OrderClass
 from replicated_exchange.oms.terms import NO_TERMS
 
@@ -160,6 +160,8 @@ class Desk(Agent):
         request = self.adopt(request)
         order = self.open_orders[request.order]
         order.client_order_id = name
+        is_market = request.order_type == MARKET
+        order._trades_at_once = is_market and request.time_in_force != TimeInForce.AT_THE_CLOSE
         if ticket and ticket.exits:
             exits = tuple(map(self.adopt, ticket.exits))
             request = request._replace(ticket=ticket._replace(exits=exits))
@@ -213,6 +215,13 @@ class Desk(Agent):
             return False
         holding = self.holding(sale.symbol)
         free = holding.position - sale.quantity
+        if self.has_bars and holding.buying:  # a stop may follow its purchase in one on_bar
+            free += sum(
+                each.remaining
+                for each in self.open_orders.values()
+                if (each.symbol, each.side, each.status) == (sale.symbol, "buy", "sent")
+                and each._trades_at_once
+            )
         if not 0 <= free < holding.selling:
             return free < 0
         offered: dict[Order, int] = {}  # the orders of a list offer their shares once

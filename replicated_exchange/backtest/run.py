@@ -350,4 +350,6 @@ def _fee_rates(settings: Settings) -> Sequence[RateRow]:
             "together at some prices, so a strategy could earn by trading with itself: replace the "
             f"rebate {rebate} with --{name}-fee 0, or with a smaller one in the other fee's unit"
         )
+    if settings.bars is not None:  # a commission is due on each trade
+        rates.append(("auction", next(rate for _, rate in rates[::-1] if min(rate) >= 0)))
     return tuple(("standard", int(LIQUIDITIES[name]), False, *rate) for name, rate in rates)

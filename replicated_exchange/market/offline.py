@@ -183,15 +183,16 @@ class OfflineMarket:
             number = self._draws.randbytes(16)
             self._apply(commands.ReleaseOrders(CommandKind.RELEASE_ORDERS, number, False))
 
-    def _apply(self, command: Command) -> Sequence[Event]:
+    def _apply(self, command: Command, earliest_ns: int = 0) -> Sequence[Event]:
         machine, floor = self.machine, self.floor
+        entry_ns = max(floor.now_ns, earliest_ns)
         events: Sequence[Event]
         if native.IS_COMPILED:
             packed = PackedEvents()
-            machine.apply_packed(pack_commands([command]), floor.now_ns, self._event_seq, packed)
+            machine.apply_packed(pack_commands([command]), entry_ns, self._event_seq, packed)
             events = unpack(packed.packed(0, len(packed)))
         else:
-            events = machine.apply(command, floor.now_ns, self._event_seq)
+            events = machine.apply(command, entry_ns, self._event_seq)
         self._event_seq += len(events)
         readers = self._readers
         for event in events:

@@ -105,11 +105,11 @@ DOWN, UP = (70, 72, 69, 71), (130, 132, 129, 131)
         (buy(10, "market", stop_price=102, **GTC), [FLAT, UP], [(3, 10, 130)]),
         (buy(10, 100.5, stop_price=100.5), [(100, 105, 100, 105)], [(2, 10, 100.5)]),
         (buy(10, 103, stop_price=102, **GTC), [FLAT, UP], []),
-        (sell(10, "market", trail_amount=5), [(100, 104, 90, 91)], [(2, -10, 99)]),
+        (sell(10, "market", trail_amount=5), [(100, 104, 90, 91)], [(2, -10, 95)]),
         (
             sell(10, "market", trail_percent=10, **GTC),
             [FLAT, UP, (130, 130, 100, 100)],
-            [(4, -10, 118.8)],
+            [(4, -10, 117.9)],
         ),
         (buy(10, "market", time_in_force="at_the_open"), [UP], [(2, 10, 130)]),
         (buy(10, 99, time_in_force="at_the_open"), [DOWN], [(2, 10, 70)]),
@@ -129,7 +129,8 @@ def test_where_an_order_trades(order, later, expected):
 @pytest.mark.parametrize(
     ("later", "expected"),
     [
-        ([FLAT, (100, 106, 90, 100)], [(2, 10, 100), (3, -10, 105)]),
+        ([FLAT, (100, 106, 90, 100)], [(2, 10, 100), (3, -10, 95)]),
+        ([FLAT, (100, 106, 96, 100)], [(2, 10, 100), (3, -10, 105)]),
         ([FLAT, (100, 110, 94, 100)], [(2, 10, 100), (3, -10, 95)]),
         ([FLAT, DOWN], [(2, 10, 100), (3, -10, 70)]),
         ([FLAT, UP], [(2, 10, 100), (3, -10, 130)]),
@@ -341,6 +342,58 @@ def test_no_order_makes_money_from_a_price_that_stands_still(seed):
     result = backtest(Monkey(), settings)
     assert max(result.curves.profits) == 0
     assert result.profit == pytest.approx(-result.spread_cost - result.fees)
+
+
+def test_a_tight_trailing_stop_does_not_sell_at_each_high():
+    def both(my):
+        my.buy("XYZ", 10, "market")
+        my.sell("XYZ", 10, "market", trail_percent=0.5, **GTC)
+
+    for margin in (True, False):
+        found = fills([FLAT, (100, 110, 99.9, 100), FLAT], both, margin=margin)
+        assert found == [(2, 10, 100), (3, -10, 99.5)]
+
+
+@pytest.mark.parametrize(("stop_loss", "warns"), [(101, True), (98, False)])
+def test_the_result_counts_the_exits_that_the_path_has_guessed(stop_loss, warns):
+    entry = buy(10, "market", stop_price=102, stop_loss=stop_loss, **GTC)
+    result = backtest(Script(entry), Settings(bars=series(FLAT, (100, 110, 99, 109))))
+    assert ("1 of the entries" in result.notes[-1]) == warns
+
+
+@pytest.mark.parametrize("gap", [DOWN, UP, FLAT])
+@pytest.mark.parametrize("more", [0, 5])
+def test_a_closing_order_and_an_exit_in_a_gap_close_the_position_once(gap, more):
+    entry = buy(10, "market", stop_loss=95, take_profit=105, **GTC)
+    steps = entry, more and buy(more, "market"), sell(10 + more, "market")
+    assert sum(x[1] for x in fills([FLAT, FLAT, FLAT, gap], *steps)) == 0
+
+
+def test_auctions_keep_the_regular_hours_and_cost_the_commission():
+    starts = [ns_of(datetime(2021, 3, 1, 8, tzinfo=ZONE)) + n * 1_800 * 10**9 for n in range(20)]
+    bars = Series("XYZ", ZONE, 1_800, (Bar(x, x + 1_800 * 10**9, *[10**6] * 5) for x in starts))
+    steps = (buy(1, "market", time_in_force=each) for each in ("at_the_open", "at_the_close"))
+    result = backtest(Script(*steps), Settings(bars=bars, add_fee="1%", remove_fee="1%"))
+    assert [(f"{x.time:%H:%M}", x.fee) for x in result.fills] == [("09:30", 1), ("16:00", 1)]
+
+
+def test_the_result_names_missing_liquidity():
+    bars = [series(FLAT, (*FLAT, 10)), series(*[FLAT] * 5, symbol="OLD")]
+    _, thin, ended = backtest(Script(buy(11, "market")), Settings(bars=bars)).notes
+    assert ("whole volume" in thin, "end before the run" in ended) == (True, True)
+    assert len(backtest(Script(buy(10, "market")), Settings(bars=bars[0])).notes) == 1
+
+
+def test_a_hundred_instruments_and_long_work():
+    def everything(my):
+        for symbol in my.symbols:
+            my.buy(symbol, 1, "market", stop_loss=90, **GTC)
+            for _ in range(3):
+                my.buy(symbol, 1, 50)
+
+    bars = [series(FLAT, FLAT, DOWN, symbol=f"S{n}") for n in range(100)]
+    result = backtest(Script(everything), Settings(bars=bars))
+    assert {(x.bought, x.sold) for x in result.holdings} == {(1, 1)}
 
 
 def test_the_figures_of_a_known_curve():
