@@ -6,7 +6,7 @@ import asyncio
 import contextlib
 from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
-from datetime import UTC, datetime, time, timedelta
+from datetime import UTC, date, datetime, time, timedelta, tzinfo
 from itertools import islice
 from typing import Any, Final
 
@@ -38,6 +38,7 @@ from replicated_exchange.oms.state.exchange_state import ExchangeState
 from replicated_exchange.oms.state.trading_state import COLLECTING
 
 _EARLIEST_NS: Final = int(datetime(1980, 1, 2, tzinfo=UTC).timestamp()) * SECOND_NS
+_DAY: Final = timedelta(days=1)
 _ALL_TRADED: Final = 15
 """A jump trades all bars of a date of which it passes at most so many."""
 _POLL_S: Final = 0.05
@@ -80,6 +81,19 @@ class BarMarket:
                 }
         return found
 
+    def dates_without_bars(self, zone: tzinfo) -> list[date]:
+        """Between the first bar and the last one. Bars of several days show no such dates."""
+        if self._first.length_s > DAY_S:
+            return []
+        all_series, found = self._series.values(), []
+        day = local_date(self._first[0].start_ns, zone)
+        last = local_date(max(each[-1].start_ns for each in all_series), zone)
+        while (day := day + _DAY) < last:
+            start_ns, end_ns = (local_time_ns(each, time(), zone) for each in (day, day + _DAY))
+            if all(ended_by(each, start_ns) == started_before(each, end_ns) for each in all_series):
+                found.append(day)
+        return found
+
     def give_to(self, traders: Command) -> None:
         """Make a command `sim traders` follow the bars, before it has had a turn."""
         traders.variables[EMBEDDED_PLAY] = self.play
@@ -117,7 +131,7 @@ class BarMarket:
         try:
             with paced.jumping() if paced else contextlib.nullcontext():
                 while (now_ns := system.time_ns()) < end_ns:
-                    tomorrow = local_date(now_ns, zone) + timedelta(days=1)
+                    tomorrow = local_date(now_ns, zone) + _DAY
                     until_ns = min(local_time_ns(tomorrow, time(), zone), end_ns)
                     stops = self._stops(services, range(now_ns, until_ns), skipped)
                     for stop_ns in sorted(stops):

@@ -5,8 +5,8 @@ from __future__ import annotations
 import csv
 import json
 import tomllib
-from collections.abc import Mapping, Sequence
-from datetime import date, time
+from collections.abc import Callable, Mapping, Sequence
+from datetime import date, time, tzinfo
 from decimal import Decimal
 from pathlib import Path
 from typing import Any, Final, TypeAlias
@@ -28,6 +28,7 @@ from replicated_exchange.exchange.config.file import (
 from replicated_exchange.exchange.config.partitions import ports_of_partitions
 from replicated_exchange.exchange.config.text import default_text
 from replicated_exchange.exchange.config.text_file import read_text_file
+from replicated_exchange.exchange.config.trading_day import TradingDaySection
 from replicated_exchange.exchange.new_folder import (
     RETENTIONS,
     SAMPLE_PRICES,
@@ -73,8 +74,10 @@ def write_configuration(
     is_paced: bool = False,
     spares: bool = False,
     partitions: int | None = None,
+    closed_dates: Callable[[tzinfo], list[date]] | None = None,
 ) -> Config:
-    """Write FOLDER/exchange.toml with free ports, and load it. Raises ValueError."""
+    """Write FOLDER/exchange.toml with free ports, and load it. `closed_dates` gives the holidays
+    of a schedule for which the user has set no calendar. Raises ValueError."""
     sample = tomllib.loads(default_text(config=new_config(with_pages=True, with_prices=True)))
     try:
         document = sample if source is None else _market_of(source)
@@ -99,6 +102,10 @@ def write_configuration(
         if partitions is not None or tables:
             document |= _partitions(_plain(document), folder, partitions, tables)
         unshifted = resolved(_plain(document) | {"base_port": 0}, folder)
+        day = unshifted.trading_day
+        if closed_dates and day.enabled and not _has_own_calendar(day, settings):
+            holidays = [e for e in closed_dates(day.time_zone) if e.weekday() in day.weekdays]
+            _update(document, {"trading_day.holidays": holidays})
         own_ports = [one.port for each in unshifted.processes() for one in each.addresses.values()]
         own_ports += [one.port for one in unshifted.addresses.rerequest]
         own_ports += ports_of_partitions(len(unshifted.partitions))
@@ -110,6 +117,12 @@ def write_configuration(
         raise ValueError(str(error)) from None
     config.data_dir.mkdir(mode=0o700, exist_ok=True)
     return config
+
+
+def _has_own_calendar(day: TradingDaySection, settings: Mapping[str, Any]) -> bool:
+    """An empty list of holidays counts only in `settings`, because it is the default of a file."""
+    is_set = "trading_day.holidays" in settings or "holidays" in settings.get("trading_day", ())
+    return is_set or bool(day.holidays) or {*day.weekdays} != {*TradingDaySection().weekdays}
 
 
 def _partitions(document: Document, folder: Path, count: int | None, given: Any) -> Document:

@@ -151,6 +151,7 @@ class Exchange:
                     is_paced=real_pace,
                     spares=spares,
                     partitions=partitions,
+                    closed_dates=market.dates_without_bars if market else None,
                 )
 
             self._services = self._driver.run(_prepare(write, start, syncs=folder is not None))

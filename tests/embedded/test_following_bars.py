@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 
-from replicated_exchange import Exchange
+from replicated_exchange import Exchange, Rejected
 from replicated_exchange.bars.series import Bar
 from replicated_exchange.bars.shape import turning_points
 from replicated_exchange.embedded.exchange import CommandFailed
@@ -83,6 +83,41 @@ def test_files_alone_give_instruments_and_a_clock(tmp_path: Path) -> None:
         assert candles(exchange, "1d") == ROWS[:2]
         assert candles(exchange, "1d", "ZETA") == ROWS[1:2]
         assert exchange.trader("SIM-VALUE").position("AAPL") == pytest.approx(1_000_000, abs=1)
+
+
+def days_without(*days: int) -> dict[str, str]:
+    return {day: row for day, row in DAYS.items() if int(day[-2:]) not in days}
+
+
+def trading_days(exchange: Exchange) -> list[int]:
+    days = exchange.trader().get("/v2/calendar", start="2024-03-01", end="2024-03-12")
+    return [int(each["date"][-2:]) for each in days]
+
+
+def test_a_date_without_any_bar_is_a_holiday(tmp_path: Path) -> None:
+    files = [file_of(tmp_path, days_without(5, 8)), file_of(tmp_path, days_without(5, 7), "ZETA")]
+    with Exchange(bars=files, start="2024-03-04T17:00", settings=SCHEDULE) as exchange:
+        assert trading_days(exchange) == [1, 4, 6, 7, 8, 11, 12]
+        exchange.jump_to("2024-03-05T11:00")
+        clock = exchange.trader().get("/v2/clock")
+        assert (clock["is_open"], clock["next_open"][:16]) == (False, "2024-03-06T14:30")
+        with pytest.raises(Rejected, match="closed"):
+            exchange.trader().buy("AAPL", 1, "market")
+        exchange.jump_to("2024-03-06T17:00")
+        assert candles(exchange, "1d") == [ROWS[0], ROWS[2]]
+
+
+@pytest.mark.parametrize(
+    ("own", "days"),
+    [
+        ({"trading_day.holidays": []}, [1, 4, 5, 6, 7, 8, 11, 12]),
+        ({"trading_day": {"holidays": ["2024-03-07"]}}, [1, 4, 5, 6, 8, 11, 12]),
+        ({"trading_day.weekdays": ["Tue", "Sat"]}, [2, 5, 9, 12]),
+    ],
+)
+def test_an_own_calendar_stays(tmp_path: Path, own: dict[str, Any], days: list[int]) -> None:
+    with Exchange(bars=file_of(tmp_path, days_without(5)), settings=SCHEDULE | own) as exchange:
+        assert trading_days(exchange) == days
 
 
 def test_orders_fill_on_the_way_and_at_the_open_after_a_gap(tmp_path: Path) -> None:
