@@ -152,6 +152,10 @@ def fault_text(session: str, fault: Fault) -> str:
         words += ["--order", fault.subject]
     elif fault.subject:
         words += ["--of", fault.subject] if fault.name == FaultName.REJECT else ["--after-order"]
+    is_of_web = fault.name == FaultName.REJECT and session.startswith(web_session(""))
+    if is_of_web and fault.amount != USUAL_CODE and (status := web_status(fault)):
+        words += ["--status", str(status)]
+        fault = fault._replace(variant="", amount=USUAL_CODE)
     if fault.variant:
         words.append(f"--{fault.variant}")
     if form.amount and fault.amount != (USUAL_CODE if fault.name == FaultName.REJECT else 0):

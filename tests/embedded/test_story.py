@@ -41,6 +41,20 @@ def test_orders_faults_and_the_close_of_all_partitions_are_in_words():
     assert not [each for each in lines if "MSFT" in each or "TESTPARTY" in each]
 
 
+def test_a_provoked_rejection_has_the_options_that_were_typed():
+    def steps(exchange):
+        exchange.trader()
+        for status in (403, 429, 503):
+            exchange.provoke("reject", "ACC1", status=status)
+        exchange.provoke("reject", "CLIENT1", business=True, code=8)
+        raise AssertionError("on purpose")
+
+    assert [each for each in lines_after(steps) if "provoke" in each] == [
+        *(f"operator: provoke reject web-ACC1 --of order --status {e}" for e in (403, 429, 503)),
+        "operator: provoke reject CLIENT1 --of order --business --code 8",
+    ]
+
+
 def test_simulated_traders_do_not_displace_the_orders_of_the_test():
     def steps(exchange):
         exchange.trader().buy("AAPL", 1, "95.00")
