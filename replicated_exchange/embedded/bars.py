@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+from bisect import bisect_left
 from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from datetime import UTC, date, datetime, time, timedelta, tzinfo
 from itertools import islice
+from operator import attrgetter
 from typing import Any, Final
 
 from replicated_exchange.bars.reading import BarsSource, read_bars
@@ -38,6 +40,7 @@ from replicated_exchange.oms.state.exchange_state import ExchangeState
 from replicated_exchange.oms.state.trading_state import COLLECTING
 
 _EARLIEST_NS: Final = int(datetime(1980, 1, 2, tzinfo=UTC).timestamp()) * SECOND_NS
+_MINUTE_NS: Final = 60 * SECOND_NS
 _DAY: Final = timedelta(days=1)
 _ALL_TRADED: Final = 15
 """A jump trades all bars of a date of which it passes at most so many."""
@@ -135,14 +138,29 @@ class BarMarket:
                     until_ns = min(local_time_ns(tomorrow, time(), zone), end_ns)
                     stops = self._stops(services, range(now_ns, until_ns), skipped)
                     for stop_ns in sorted(stops):
+                        await self._store_before(services, skipped, stop_ns)
                         await services.jump_to(stop_ns)
                         await self._play(services, stops[stop_ns])
+                    await self._store_before(services, skipped, until_ns)
                     await services.jump_to(until_ns, is_quiet=True)
                 await self.catch_up(services)
-            for symbol, bars in skipped.items():
-                self._store(services, symbol, bars)
+                await self._store_before(services, skipped, end_ns + _MINUTE_NS)
         finally:
             self.play.is_jumping = False
+
+    async def _store_before(
+        self, services: Services, skipped: Mapping[str, list[Bar]], time_ns: int
+    ) -> None:
+        """Move the skipped bars before the minute of a time to the history. A stream reads each
+        minute once, so they must be there before the clock passes them."""
+        minute_ns, start_of = time_ns - time_ns % _MINUTE_NS, attrgetter("start_ns")
+        due = {name: bisect_left(bars, minute_ns, key=start_of) for name, bars in skipped.items()}
+        if any(due.values()):
+            await services.settle()  # a stored bar takes its place after the preceding trade
+        for symbol, count in due.items():
+            if count:
+                self._store(services, symbol, skipped[symbol][:count])
+                del skipped[symbol][:count]
 
     def _stops(
         self, services: Services, span: range, skipped: dict[str, list[Bar]]

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Iterable
 from datetime import datetime, timedelta
 from decimal import Decimal
@@ -9,6 +10,7 @@ from pathlib import Path
 from random import Random
 from typing import Any
 
+import aiohttp
 import pytest
 
 from replicated_exchange import Exchange, Rejected
@@ -164,6 +166,28 @@ def test_minute_bars_survive_a_killed_leader_and_a_jump(tmp_path: Path) -> None:
         assert candles(exchange, "1d") == [joined(rows)]
         exchange.run("backup", tmp_path / "backup")
         exchange.run("recovery verify", tmp_path / "backup")
+
+
+def test_the_data_stream_has_every_minute_of_a_jump(tmp_path: Path) -> None:
+    rows = [*(by_time := minutes(90)).values()]
+
+    async def streamed(exchange: Exchange, login: dict[str, str]) -> list[str]:
+        url, bars = f"{exchange.web_url}/v2/iex", list[Any]()
+        async with aiohttp.ClientSession() as http, http.ws_connect(url) as socket:
+            await socket.send_json({"action": "auth", **login})
+            await socket.send_json({"action": "subscribe", "bars": ["AAPL"]})
+            while (await socket.receive_json())[0]["T"] != "subscription":
+                pass
+            await asyncio.to_thread(exchange.jump_to, "10:30:05")
+            while not bars or bars[-1]["t"] < "2024-03-04T15:29":
+                bars += await socket.receive_json(timeout=60)
+        return ["{o:.2f},{h:.2f},{l:.2f},{c:.2f},{v}".format(**each) for each in bars]
+
+    path = file_of(tmp_path, by_time)
+    with Exchange(bars=path, start="2024-03-04T09:20", real_pace=True) as exchange:
+        user = exchange.credentials("ACC1")
+        login = {"key": user.key_id, "secret": user.secret}
+        assert asyncio.run(streamed(exchange, login)) == rows[:60]
 
 
 def test_minute_bars_meet_the_auctions_of_a_schedule(tmp_path: Path) -> None:
