@@ -70,12 +70,14 @@ class BarRecorder(Recorder):
         measures = self._day_ends, periods, (result.end - result.start) / _YEAR_S
         for order in result.all_orders:
             order.time = moment(order.time)
+        columns = result.curves._asdict()
+        columns["times"] = times
         return replace(
             result,
             start=times[0],
             end=times[-1],
             fills=[each._replace(time=moment(each.time)) for each in result.fills],
-            curves=Curves(**result.curves | {"times": times}, equities=equities, buy_and_hold=held),
+            curves=Curves(**columns, equities=equities, buy_and_hold=held),
             performance=performance_of(equities, *measures),
             buy_and_hold=performance_of(held, *measures),
             spread_cost=self._market.spread_cost / UNIT,
