@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from functools import wraps
+from inspect import signature
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -97,4 +98,9 @@ def bars_options(command: Callable[..., Any]) -> Callable[..., Any]:
         files = BarFiles(bars, bars_time_zone, bars_dates, split) if bars else None
         return command(*arguments, bars=files, **options)
 
+    # `wraps` would report the command's signature, which lacks three of the options.
+    inner, outer = signature(command), signature(with_bars, follow_wrapped=False)
+    added = {name: x for name, x in outer.parameters.items() if x.kind is x.KEYWORD_ONLY}
+    parameters = sorted({**added, **inner.parameters}.values(), key=lambda each: each.kind)
+    vars(with_bars)["__signature__"] = inner.replace(parameters=parameters)
     return with_bars
