@@ -68,7 +68,9 @@ export function KeyDialog({ onClose }) {
 export function SecretDialog({ apiKey: { keyId, secret }, onClose }) {
   const [copied, setCopied] = useState("");
   const { symbol, instruments } = store.state;
-  const program = `from alpaca.trading.client import TradingClient
+  const program = `import time
+
+from alpaca.trading.client import TradingClient
 from alpaca.trading.requests import MarketOrderRequest
 
 client = TradingClient(
@@ -77,10 +79,18 @@ client = TradingClient(
     url_override="${location.origin}",
 )
 print(client.get_account().equity)
-client.submit_order(MarketOrderRequest(
+order = client.submit_order(MarketOrderRequest(
     symbol=${JSON.stringify(symbol)}, qty=${instruments.get(symbol)?.lot ?? 1},
     side="buy", time_in_force="day",
 ))
+time.sleep(1)
+order = client.get_order_by_id(order.id)
+print("Order:", order.status.value)
+print("Shares bought:", order.filled_qty)
+if order.filled_avg_price:
+    print("Price:", order.filled_avg_price)
+if order.status == "canceled":
+    print("Too few sellers? See the book.")
 `;
   /** @param {string} what @param {string} text */
   const copy = async (what, text) => {

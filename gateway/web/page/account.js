@@ -41,7 +41,8 @@ export function AccountView() {
   const load = () => void Promise.all([
     request("GET", "/v1/customer").then(setCustomer), request("GET", "/v1/keys").then((found) => setKeys(found.keys)),
   ]).then(() => setProblem(""), (error) => setProblem(sentenceOf(error)));
-  useEffect(load, []);
+  const verification = useStore(store, (state) => state.status?.verification);
+  useEffect(load, [verification]); // an operator can close the account
   /** A request without an answer may have had its effect too. @param {any} [answer] */
   const onClose = (answer) => {
     setDialog(answer?.secret ? { view: SecretDialog, apiKey: answer } : null);
@@ -102,7 +103,7 @@ function Value({ customer }) {
       <header><h2>${customer?.isPaper ? "Paper account" : "Account"} <span class="muted">${account}</span></h2></header>
       <dl class="worth">
         <div class="total"><dt>Total value${portfolio?.isPartial && ", incomplete"}</dt><dd>${moneyText(portfolio?.totalValue)}</dd></div>
-        <div><dt>Daily P&L</dt><dd class=${direction(portfolio?.dayPnL)}>${moneyText(portfolio?.dayPnL, true)}</dd></div>
+        ${!customer?.isClosed && html`<div><dt>Daily P&L</dt><dd class=${direction(portfolio?.dayPnL)}>${moneyText(portfolio?.dayPnL, true)}</dd></div>`}
         <div><dt>Cash</dt><dd>${moneyText(portfolio?.cash)}</dd></div>
         <div><dt>In positions</dt><dd>${moneyText(portfolio && portfolio.totalValue - portfolio.cash)}</dd></div>
       </dl>

@@ -1,6 +1,6 @@
 /** The user's orders, fills, positions, statement, confirmations and fees. */
 
-import { html, useState } from "./vendor/preact-htm.js";
+import { html, useEffect, useState } from "./vendor/preact-htm.js";
 import { Confirmations, StatementBar } from "./confirmations.js";
 import { once } from "./dialog.js";
 import { FeeRates, feeText, hasFees, useFreshFees } from "./fees.js";
@@ -10,6 +10,7 @@ import { changeOrder, closePosition } from "./order-form.js";
 import { TYPES, conditionWords, linkWords, priceWords } from "./order-terms.js";
 import { cancelAll, cancelOrders, isOpen, isOurs, orders, reasonText, sideText } from "./orders.js";
 import { PeriodBar, usePeriod } from "./period.js";
+import { request } from "./requests.js";
 import { mayTrade, store } from "./state.js";
 import { Statement } from "./statement.js";
 import { useStore } from "./store.js";
@@ -31,6 +32,13 @@ const SHORT_TIMES = { AT_THE_OPEN: "at the open", AT_THE_CLOSE: "at the close" }
  * @typedef {import("./state.js").Fill} Fill
  * @typedef {import("./state.js").Holding} Holding
  */
+
+/** A paper account cannot withdraw at all. @param {{texts: string[]}} props */
+function Withheld({ texts }) {
+  const [applies, setApplies] = useState(false);
+  useEffect(() => void request("GET", "/v1/customer").then((found) => setApplies(!found.isPaper), () => setApplies(true)), []);
+  return applies && texts.map((text) => html`<p class="withheld">Withdrawals: ${text}.</p>`);
+}
 
 export function Blotter() {
   const [tab, setTab] = useState("open");
@@ -85,7 +93,7 @@ export function Blotter() {
           ${tab === "all" && html`<${List} list=${all} view=${AllOrders} none=${isDated ? "No orders on these dates." : "No orders yet."} load=${() => orders.all.loadMore()} />`}
           ${tab === "fills" && html`<${List} list=${fills} view=${Fills} none=${isDated ? "No fills on these dates." : "No fills yet."} load=${() => orders.fills.loadMore()} />`}
           ${tab === "positions" && html`<${List} list=${positions} view=${Positions} none=${noPositions} />`}
-          ${tab === "positions" && withheld?.map((text) => html`<p class="withheld">Withdrawals: ${text}.</p>`)}
+          ${tab === "positions" && Boolean(withheld?.length) && html`<${Withheld} texts=${withheld} />`}
           ${tab === "statement" && html`<${Statement} />`}
           ${tab === "fees" && fees && html`<${FeeRates} fees=${fees} />`}
         </div>

@@ -60,12 +60,12 @@ export function ValueHistory({ resets }) {
         <span role="group" aria-label="Period">${Object.keys(PERIODS).map((name) => html`
           <button type="button" class="quiet" aria-pressed=${name === period} onClick=${() => setPeriod(name)}>${name}</button>
         `)}</span>
-        ${history && html`<span>P&L <strong class=${direction(history.profit)}>${moneyText(history.profit, true)}</strong></span>`}
+        ${history && html`<span>${resets.length ? "P&L across resets" : "P&L"} <strong class=${direction(history.profit)}>${moneyText(history.profit, true)}</strong></span>`}
       </div>
       ${history && history.points.length > 1 ? html`<${Curve} points=${history.points} isDaily=${history.isDaily} resets=${resets} />`
         : html`<p class="empty">${problem || (history ? "No values in this period yet." : "Loading …")}</p>`}
       ${resets.length > 0 && html`
-        <p class="muted">${countedText(resets.length, "reset")} (dashed), the last at ${shownTime(resets[resets.length - 1]).slice(0, 16)}. A reset is no profit or loss.</p>
+        <p class="muted">${countedText(resets.length, "reset")} (dashed), the last at ${shownTime(resets[resets.length - 1]).slice(0, 16)}. A reset is no profit or loss. Only the daily P&L starts again at 0.</p>
       `}
     </div>
   `;

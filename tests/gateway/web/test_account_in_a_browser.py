@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from support.account_page import ANN, DESK, PHONE, look, press, sign_up_and_trade
 from support.browser_lab import expect, opened
-from support.signup_lab import PASSWORD, signup_lab
+from support.signup_lab import PASSWORD, sign_up_on_page, signup_lab
 from support.web_lab import Key
 
 from replicated_exchange.gateway.login import factor_routes
@@ -50,6 +50,7 @@ async def test_a_customer_needs_no_operator(tmp_path, monkeypatch):
         await press(page, "Reset account", "Reset")
         await expect(total).to_have_text("10,000.00")
         await expect(page.locator(".value-history .reset")).to_have_count(1)
+        await expect(page.locator(".value-history")).to_contain_text("P&L across resets +4.00")
         await page.get_by_role("button", name="Revoke").click()
         await press(page, "Revoke key")
         await expect(page.get_by_role("button", name="Revoke")).to_have_count(0)
@@ -75,3 +76,39 @@ async def test_a_customer_needs_no_operator(tmp_path, monkeypatch):
         await press(page, "Close for good")
         await expect(total).to_have_text("0.00")
         await expect(page.locator(".banners")).to_contain_text("closed")
+
+
+async def test_the_open_view_follows_a_closing_by_an_operator(tmp_path):
+    async with signup_lab(tmp_path / "site") as site, opened(site.url) as page:
+        await site.exchange.verb("users", "signup", "resets", 3)
+        await page.set_viewport_size(PHONE)
+        await sign_up_on_page(page, site, ANN)
+        await page.locator(".money-strip").click()
+        await press(page, "Make a key", "Make key", "I have saved it")
+        view, texts = page.locator(".account-view"), ("Revoke", "Resets left: 3", "Daily P&L")
+        for text in texts:
+            await expect(view).to_contain_text(text)
+        found = await site.exchange.verb("users", "signup", "find", ANN)
+        await site.exchange.verb("accounts", "close", found["account"], "--yes")
+        for text in texts:
+            await expect(view).not_to_contain_text(text)
+
+
+async def test_a_paper_account_reads_nothing_about_withdrawals(tmp_path):
+    async def withhold(route):
+        found = await (await route.fetch()).json()
+        await route.fulfill(json=found | {"withheld": [{"message": "4.00 must wait"}]})
+
+    async with signup_lab(tmp_path / "site") as site, opened(site.url) as page:
+        await page.set_viewport_size(DESK)
+        await page.route("**/v1/portfolio", withhold)
+        await sign_up_on_page(page, site, ANN)
+        async with page.expect_response("**/v1/customer"):
+            await page.locator("#tab-positions").click()
+        found = await site.exchange.verb("users", "signup", "find", ANN)
+        await expect(page.locator(".withheld")).to_have_count(0)
+        await page.locator("#tab-open").click()
+        await site.exchange.verb("accounts", "deposit", found["account"], "1")
+        await page.locator("#tab-positions").click()
+        await expect(page.locator(".withheld")).to_have_text("Withdrawals: 4.00 must wait.")
+        await page.unroute_all(behavior="ignoreErrors")
