@@ -14,6 +14,7 @@ from replicated_exchange.cluster.gaps import SHARD_NUMBERS
 from replicated_exchange.matching.types import BUY
 from replicated_exchange.oms.accounts.corporate_action_entitlements import ActionKind
 from replicated_exchange.oms.accounts.limits import Scope, Status
+from replicated_exchange.oms.accounts.paper_notes import note_and_mark
 from replicated_exchange.oms.commands import Command, CommandKind, as_tuples
 from replicated_exchange.oms.events import (
     AccountBooked,
@@ -146,7 +147,8 @@ def matters(event: Event) -> bool:
     booked = AccountBooked(*event)
     if booked.reason == BookingReason.OPENING_CASH:
         return True
-    is_play = booked.note.startswith(START_NOTE) or booked.note in (RESET_NOTE, CLOSING_NOTE)
+    note, _ = note_and_mark(booked.note)
+    is_play = booked.note.startswith(START_NOTE) or note in (RESET_NOTE, CLOSING_NOTE)
     return booked.reason in REASONS and not is_play
 
 

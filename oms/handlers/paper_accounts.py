@@ -154,7 +154,7 @@ def _can_book(state: ExchangeState, name: str) -> bool:
 
 def _book(state: ExchangeState, name: str, cash: int, note: str, *reset_ns: int) -> list[Event]:
     paper, account = state.paper_accounts, ledger_of(state).accounts[name]
-    events, _ = book_balances(state, account, cash, {}, note, POSITIONS_MAX)
+    events, _ = book_balances(state, account, cash, {}, note, POSITIONS_MAX, states_marks=True)
     # These bookings have marked the account as funded, like any deposit.
     paper.records[name] = PaperRecord(False, (*paper.of(name).resets_ns, *reset_ns))
     return events

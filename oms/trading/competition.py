@@ -14,6 +14,7 @@ from typing import Final
 
 from replicated_exchange.oms.accounts.ledger import AccountState, Ledger
 from replicated_exchange.oms.accounts.limits import Scope, Status, clamped
+from replicated_exchange.oms.accounts.paper_notes import with_mark
 from replicated_exchange.oms.accounts.statuses import Party
 from replicated_exchange.oms.events import BookingReason, Event
 from replicated_exchange.oms.state.competition import Standing
@@ -121,6 +122,8 @@ def book_balances(
     start: dict[str, int],
     note: str,
     most: int,
+    *,
+    states_marks: bool = False,
 ) -> tuple[list[Event], bool]:
     """The same for any account, with `cash` and the shares of `start`. Its results become 0."""
     ledger, amount = state.ledger, cash - account.cash
@@ -134,8 +137,9 @@ def book_balances(
         shares, cost = wanted - position.quantity, wanted * security.mark - position.cost
         reason = BookingReason.SHARES_OUT if shares < 0 else BookingReason.SHARES_IN
         undone = position.paid - position.cost  # minus the realized result
+        text = with_mark(note, security.mark) if states_marks and shares else note
         events += book(
-            state, account, reason, 0, security, shares, cost, realized=undone, note=note
+            state, account, reason, 0, security, shares, cost, realized=undone, note=text
         )
         if position.history is not None:
             position.history.clear()

@@ -13,6 +13,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from itertools import groupby
 from typing import Any, Final
 
+from replicated_exchange.oms.accounts.paper_notes import note_and_mark
 from replicated_exchange.oms.events import BookingReason, Occasion
 from replicated_exchange.posttrade.reports.lists import both_sides
 from replicated_exchange.posttrade.reports.selection import NEVER_NS, Store, among
@@ -236,16 +237,23 @@ def equity_history(
     where = valuation.account.during(times[0], times[-1])
     where.add("event_seq >= ? AND event_seq < ?", origin.event_seq, present["event_seq"])
     reasons = "1 = 1" if wants_cash_flows else among("reason", _CAPITAL)
-    sql = f"SELECT time_ns, reason, amount, symbol, quantity FROM bookings WHERE {where}"
-    for time_ns, reason, amount, symbol, shares in store.rows(
+    sql = f"SELECT time_ns, reason, amount, symbol, quantity, note FROM bookings WHERE {where}"
+    movements = Counter[tuple[int, str]]()  # the bookings of a reset share their time and note
+    for time_ns, reason, amount, symbol, shares, text in store.rows(
         f"{sql} AND {reasons} ORDER BY event_seq", where.parameters
     ):
         index = bisect_right(times, time_ns)
         flows[index, reason, shares != 0] += amount
         if reason in _CAPITAL:
-            capital[index] += amount + (shares and shares * valuation.mark(symbol, time_ns + 1))
-            peaks[index] = max(peaks[index], capital[index])
-            first_capital = first_capital or capital[index]
+            note, mark = note_and_mark(text)
+            if mark is None:
+                mark = valuation.mark(symbol, time_ns + 1) if shares else 0
+            movements[time_ns, note] += amount + shares * mark
+    for (time_ns, _), value in movements.items():
+        index = bisect_right(times, time_ns)
+        capital[index] += value
+        peaks[index] = max(peaks[index], capital[index])
+        first_capital = first_capital or capital[index]
     for table, sign in (("executions", -1), ("busts", 1)) if wants_cash_flows else ():
         sql = f"SELECT min(time_ns), sum(fee) FROM {table} WHERE {where} AND fee != 0"
         for time_ns, fees in store.rows(f"{sql} GROUP BY time_ns / {_MINUTE_NS}", where.parameters):

@@ -18,6 +18,7 @@ pytestmark = pytest.mark.embedded
 
 SETTINGS = TWO_GATEWAYS | {"login.key_days": "90", "clearing.settled_cash": "true"}
 EMAIL, RESET, CLOSE = (f"/v1/customer/{each}" for each in ("email", "reset", "close"))
+HISTORY = "/v2/account/portfolio/history?period=1D&pnl_reset=no_reset&intraday_reporting=continuous"
 
 
 @pytest.fixture(scope="module")
@@ -181,15 +182,16 @@ async def test_a_reset_and_a_closing_with_unsettled_trades_keep_the_books(site):
     assert [len(each["resets"]) for each in copies] == [1, 1]
     own = (await gus.ask("GET", "/v1/ranking"))["own"]
     assert (own["result"], own["value"], own["resets"]) == ("0.00", "10000.00", 1)
-    history = await gus.ask(
-        "GET",
-        "/v2/account/portfolio/history?period=1D&pnl_reset=no_reset&intraday_reporting=continuous",
-    )
+    history = await gus.ask("GET", HISTORY)
     assert (history["equity"][-1], history["profit_loss"][-1]) == (10_000, -100)
+    assert history["profit_loss_pct"][-1] == -100 / 10_100  # the reset has added 100.00
 
     erase = "compliance", "erase-person", "--yes"
     assert "1 open order" in await site.exchange.refusal(*erase, "--user", hal.name)
+    await verb("risk", "set-mark", "AAPL", "97.96")  # no trade has this price
     await verb("accounts", "close", hal.account, "--yes")
+    history = await hal.ask("GET", HISTORY)
+    assert (history["equity"][-1], history["profit_loss"][-1]) == (0, -101.20)
     assert (await gus.ask("GET", "/v1/ranking"))["total"] == 1
     await verb(*erase, "--user", hal.name)
     await settle()
