@@ -23,18 +23,21 @@ _AUTHORITY: Final = "owner of the key"
 
 
 def refusal_of_address(state: ExchangeState, user: User) -> str:
-    """Operators decide on the credentials of all other users, possibly with four eyes."""
+    """Operators decide on the credentials of all other users, possibly with four eyes. A closed
+    account keeps its address, so that its mailbox gets no new account."""
+    if paper.is_closed(state, user.account):
+        return "the account is closed: ask the exchange's operator"
     if user.account and state.signups.address_digest(user.name):
         return ""
     return "only a user who logs in with a mail address can do this: ask the exchange's operator"
 
 
 def refusal_of_key(state: ExchangeState, user: User) -> str:
-    if paper.is_closed(state, user.account):
-        return "the account is closed"
+    if refusal := refusal_of_address(state, user):
+        return refusal
     if len(user.keys) >= KEYS_PER_USER_MAX:
         return f"you have {KEYS_PER_USER_MAX} keys, the most that are allowed: revoke one first"
-    return refusal_of_address(state, user)
+    return ""
 
 
 def _sender(state: ExchangeState, command: Command) -> User | None:

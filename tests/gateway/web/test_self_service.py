@@ -142,6 +142,21 @@ async def test_mail_follows_a_new_address(site):
     await has_moved("dan@b.test", "dan@c.test")
 
 
+async def test_a_closed_account_keeps_its_mailbox(site):
+    ida = await person(site, "ida@a.test")
+    await ida.ask("POST", EMAIL, {"email": "ida@b.test"}, 202)
+    token = await site.inbox.token("ida@b.test", "Confirm your new address")
+    closed = await ida.ask("POST", CLOSE, {"account": ida.account})
+    assert "is closed" in closed["refusals"]["email"]
+    assert "is closed" in await ida.refusal(409, EMAIL, email="ida@c.test")
+    assert "is closed" in await ida.refusal(409, f"{EMAIL}/confirm", token=token)
+    assert await ida.destinations() == ["ida@a.test"]
+    await site.post("/v1/signup", email="ida@a.test")
+    await site.inbox.next_mail("ida@a.test", "You already have an account")
+    await site.exchange.verb("users", "signup", "address", ida.name, "ida@d.test")
+    await site.inbox.next_mail("ida@d.test", "This is your new address")
+
+
 async def test_mail_moves_although_nobody_reports_the_change(site, monkeypatch):
     """That is also the case after a second operator's approval."""
     fay, steps = await person(site, "fay@a.test"), [signup._announce_move]
