@@ -61,8 +61,8 @@ _TEXTS: Final = {
     LetterKind.REGISTERED: (
         "You already have an account at {host}",
         "Somebody has tried to sign up with this address, but your mailbox has an account already. "
-        "To log in or to reset your password, type the address to which your welcome mail was "
-        "sent, with its dots and with anything after a plus sign:",
+        "To log in or to reset your password, type the current address of that account, with "
+        "its dots and with anything after a plus sign:",
         "{page}/",
         "If that was not you, ignore this mail. Nothing has changed, and the sender has not "
         "learned that you have an account.",

@@ -137,6 +137,9 @@ async def test_mail_follows_a_new_address(site):
 
     await dan.ask("POST", confirm, {"token": token}, gateway=2)
     await has_moved("dan@a.test", "dan@b.test")
+    await site.post("/v1/signup", email="dan@b.test")
+    mail = await site.inbox.next_mail("dan@b.test", "You already have an account")
+    assert "type the current address" in " ".join(mail.get_content().split())
     assert "has been used" in await dan.refusal(410, confirm, token=token)
     await site.exchange.verb("users", "signup", "address", dan.name, "Dan@c.test")
     await has_moved("dan@b.test", "dan@c.test")
