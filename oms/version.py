@@ -293,7 +293,8 @@ class Rules:
         """The state records who has seen the password of a viewer of the operations page, because
         the viewer can become an operator."""
         self.keeps_cohorts = since_7
-        """The state records the invitation code with which a customer has signed up."""
+        """The state records the invitation code with which a customer has signed up, and a new
+        address leaves the customers in the order of their sign-ups."""
 
         # The state
         self.hashes_the_snapshot = since_5

@@ -213,6 +213,8 @@ def _set_address(state: ExchangeState, command: Command) -> list[Event]:
     if not state.signups.takes_key(key_id):
         state.signups.forget_all()
     state.signups.key_id = key_id
+    if not state.rules.keeps_cohorts:
+        state.signups.forget(name)  # the user moves to the end, which the state hash shows
     state.signups.put_address(name, address, mailbox)
     return []
 

@@ -140,8 +140,8 @@ class Signups:
         return any(each in self._users or each in self._mailboxes for each in others)
 
     def put_address(self, name: str, address: bytes, mailbox: bytes) -> None:
-        """Neither digest may belong to another user."""
-        self.forget(name)
+        """Neither digest may belong to another user. A known user keeps its place in `digests`."""
+        self._release(self._digests.get(name, b""))
         self._users[address] = name
         self._digests[name] = address if address == mailbox else address + mailbox
         if address != mailbox:
@@ -149,7 +149,10 @@ class Signups:
 
     def forget(self, name: str) -> None:
         """Remove the address of a user, if it has one."""
-        if digests := self._digests.pop(name, b""):
+        self._release(self._digests.pop(name, b""))
+
+    def _release(self, digests: bytes) -> None:
+        if digests:
             del self._users[digests[:DIGEST_BYTES]]
             self._mailboxes.pop(digests[DIGEST_BYTES:], False)
 

@@ -72,3 +72,25 @@ def test_customers_are_listed_in_pages_by_code_and_by_address(site, monkeypatch)
     assert [page(first=first) for first in (0, 2, 3)] == [(3, THIRD, SECOND), (3, FIRST), (3,)]
     assert [page(invitation_id(CODE)), page("none")] == [(2, SECOND, FIRST), (0,)]
     assert [page(address=BOB), page(address=OTHER)] == [(1, SECOND), (0,)]
+
+
+def own(site, account, kind, *values):
+    user = site.state.users.get(account.lower())
+    assert site.do(kind, TO_WEB_GATEWAYS, user.name, user.generation, "R", *values)
+
+
+def accounts(site):
+    return [each["account"] for each in cohorts.customers_page(site.state, "", "", 0)["customers"]]
+
+
+def test_a_customer_with_a_new_address_keeps_the_place_in_the_list(site):
+    own(site, FIRST, Kind.CHANGE_OWN_ADDRESS, "key", OTHER, OTHER)
+    assert accounts(site) == [THIRD, SECOND, FIRST]
+
+
+@pytest.mark.parametrize(("rules", "order"), [(6, [FIRST, SECOND]), (7, [SECOND, FIRST])])
+def test_an_address_from_an_operator_moves_a_customer_only_under_old_rules(rules, order):
+    site = Site(rules=rules)
+    assert site.sign_up(FIRST, ANN) == site.sign_up(SECOND, BOB) == ""
+    given = site.act("ann", Kind.SET_USER_ADDRESS, FIRST.lower(), "key", (CYD, CYD), False)
+    assert (given.has_effect, accounts(site)) == (True, order)

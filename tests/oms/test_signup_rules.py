@@ -16,6 +16,7 @@ from replicated_exchange.oms.queries.accounts import account_facts
 from replicated_exchange.oms.queries.signup import invitations_page, signup_facts
 from replicated_exchange.oms.state import work
 from replicated_exchange.oms.state.signups import SignupMode, SignupRules, invitation_id
+from replicated_exchange.oms.version import RULES_VERSION
 
 CASH = 10_000_0000
 RULES = SignupRules(
@@ -28,8 +29,8 @@ TEAM = Kind.ADD_TEAMS, 5_0000, (), 1, (("Bulls", "T1", "T1", "t1"),), ("",), ("K
 
 
 class Site(Operators):
-    def __init__(self, approvals=1, **changes):
-        super().__init__(1)
+    def __init__(self, approvals=1, rules=RULES_VERSION, **changes):
+        super().__init__(1, rules=rules)
         self.do(Kind.SET_SIGNUP_RULES, *RULES._replace(**changes))
         self.do(Kind.SET_APPROVALS, approvals)
 
