@@ -618,9 +618,13 @@ class Customer(TypedDict):
     keys: int
     value: int | None
     result: int | None
+    rank: int | None
+    resets: int
+    is_closed: bool
 
 
 class Customers(Paged):
+    can_rank: bool
     key_id: str
     customers: Sequence[Customer]
 

@@ -7,7 +7,7 @@ log shows who has read them. No address is part of a URL.
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Mapping
-from typing import TYPE_CHECKING, Annotated, Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Annotated, Any, Final, Literal, NamedTuple
 
 import msgspec
 from msgspec import Meta, Struct
@@ -20,6 +20,7 @@ from replicated_exchange.gateway.operations.facts import Facts, PageQuery
 from replicated_exchange.gateway.web.signup.digests import code_digest, new_code
 from replicated_exchange.oms.commands import AddInvitations, CommandKind, RevokeInvitation
 from replicated_exchange.oms.queries import catalog
+from replicated_exchange.oms.state.competition import TEAMS_MAX
 from replicated_exchange.oms.state.signups import SignupRules, invitation_id
 from replicated_exchange.oms.trading.payments import LONGEST_NOTE
 from replicated_exchange.protocols.mail_addresses import ONE_ADDRESS, bare_address
@@ -43,9 +44,10 @@ class SignupSite(NamedTuple):
 
 
 class CustomersQuery(PageQuery):
-    """With `code_id`, only the customers of that code."""
+    """With `code_id`, only the customers of that code. The order `result` needs it."""
 
     code_id: _CodeId | None = None
+    order: Literal["newest", "result"] = "newest"
 
 
 class Search(Struct, forbid_unknown_fields=True):
@@ -112,7 +114,15 @@ class Signups:
 
     async def _page(self, call: Call) -> answers.Customers:
         asked: CustomersQuery = call.query
-        return await self._facts.ask(catalog.CUSTOMERS, asked.code_id or "", "", asked.first)
+        code_id = asked.code_id or ""
+        page = await self._facts.ask(catalog.CUSTOMERS, code_id, "", asked.first, asked.order)
+        if asked.order == "result" and page["total"] and not page["can_rank"]:
+            raise ApiError(
+                Code.INVALID_FIELD,
+                f"order=result needs the code_id of at most {TEAMS_MAX:,} customers, and an "
+                "exchange with one partition: use order=newest",
+            )
+        return page
 
     async def _customers(self, call: Call) -> dict[str, Any]:
         return _shown(await self._page(call), {})
@@ -129,14 +139,14 @@ class Signups:
             raise ApiError(Code.INVALID_FIELD, f"email is not valid: {ONE_ADDRESS}")
         logger.info("%r searches for the address of a customer", call.identity.user.name)
         if not (key_id := (await self._facts.ask(catalog.SIGNUPS))["key_id"]):
-            return {"total": 0, "customers": []}
+            return {"total": 0, "can_rank": False, "customers": []}
         if not (digest := (await self._ask(key_id=key_id, address=address))["digest"]):
             raise ApiError(
                 Code.NO_POST_TRADE,
                 "the post-trade process lacks the key of the addresses until the next sign-up: use "
                 "`exchange users signup find`",
             )
-        page = await self._facts.ask(catalog.CUSTOMERS, "", digest, 0)
+        page = await self._facts.ask(catalog.CUSTOMERS, "", digest, 0, "newest")
         return _shown(page, {each["user"]: address.lower() for each in page["customers"]})
 
     async def _invite(self, call: Call) -> dict[str, Any]:
@@ -173,4 +183,4 @@ def _shown(page: answers.Customers, addresses: Mapping[str, str]) -> dict[str, A
         | {"email": addresses.get(each["user"])}
         for each in page["customers"]
     ]
-    return {"total": page["total"], "customers": rows}
+    return {"total": page["total"], "can_rank": page["can_rank"], "customers": rows}

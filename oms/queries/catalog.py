@@ -148,7 +148,7 @@ ROUND: Query[answers.Round, int] = Query("round", Where.HOME)
 RANKING: Query[answers.Ranking, str, int] = Query("ranking", Where.HOME)
 RANKED_CODE: Query[str, str, str] = Query("ranked_code", Where.HOME)
 CODE_RANKING: Query[answers.Ranking, str, str] = Query("code_ranking", Where.HOME)
-CUSTOMERS: Query[answers.Customers, str, str, int] = Query("customers", Where.HOME)
+CUSTOMERS: Query[answers.Customers, str, str, int, str] = Query("customers", Where.HOME)
 
 
 # --- partitions -----------------------------------------------------------------------------------

@@ -94,3 +94,22 @@ def test_an_address_from_an_operator_moves_a_customer_only_under_old_rules(rules
     assert site.sign_up(FIRST, ANN) == site.sign_up(SECOND, BOB) == ""
     given = site.act("ann", Kind.SET_USER_ADDRESS, FIRST.lower(), "key", (CYD, CYD), False)
     assert (given.has_effect, accounts(site)) == (True, order)
+
+
+def test_the_list_by_result_shows_resets_and_has_closed_accounts_last(site, monkeypatch):
+    def page(code=CODE, first=0):
+        return cohorts.customers_page(site.state, invitation_id(code), "", first, "result")
+
+    def rows(*asked):
+        fields = "account", "rank", "result", "resets", "is_closed"
+        return [tuple(map(each.get, fields)) for each in page(*asked)["customers"]]
+
+    site.do(Kind.SET_MAX_RESETS, 2)
+    for number in 1, 2:
+        own(site, SECOND, Kind.RESET_OWN_ACCOUNT, number)
+    assert rows() == [(FIRST, 1, 0, 0, False), (SECOND, 1, 0, 2, False)]
+    own(site, FIRST, Kind.CLOSE_OWN_ACCOUNT)
+    assert rows() == [(SECOND, 1, 0, 2, False), (FIRST, None, None, 0, True)]
+    assert rows(CODE, 1) == rows()[1:]
+    monkeypatch.setattr(cohorts, "TEAMS_MAX", 1)
+    assert (page()["can_rank"], rows(OTHER)) == (False, [(THIRD, 1, 0, 0, False)])

@@ -40,7 +40,7 @@ def special_values(account):
         **dict.fromkeys(("active_users", "officers", "web_gateways"), ("*",)),
         **dict.fromkeys(("ranking", "credentials"), (TO_WEB_GATEWAYS, 0)),
         **dict.fromkeys(("ranked_code", "code_ranking"), (TO_WEB_GATEWAYS, account)),
-        "customers": ("", "", 0),
+        "customers": ("", "", 0, "newest"),
         "session_accounts": ("*", "S1"),
         "session": ("S1",),
         "entry_status": ("S1", "AAPL"),

@@ -67,7 +67,8 @@ export function Signups({ mayAct, seesAlerts, place: { query } }) {
     html`<span class=${`state ${each.is_usable ? "" : "halted"}`}>${each.is_usable ? "usable" : each.used < each.uses ? "ended" : "used up"}</span>`,
     `${countText(each.used)} of ${countText(each.uses)}`,
     momentText(each.end_s * 1_000),
-    each.account ? html`team <bdi>${each.team || each.account}</bdi>` : each.has_ranking ? "an account, with ranking" : "an account",
+    each.account ? html`team <bdi>${each.team || each.account}</bdi>` : each.has_ranking
+      ? html`an account, with <a href=${addressOf("signups", "", { code: each.id, order: "result" })}>ranking</a>` : "an account",
     mayAct && each.is_usable && html`<button type="button" aria-label=${`Revoke ${each.id}`} onClick=${() => ask(revoke(each.id))}>Revoke</button>`,
   ];
   const tools = mayAct && html`<button type="button" class="primary" onClick=${() => ask({ ...INVITE, onDone: setMade })}>New code</button>`;
@@ -107,10 +108,11 @@ function NewCode({ made: { code, link, change }, waits }) {
 function Customers({ query, isStaff }) {
   const [isNamed, setIsNamed] = useState(false);
   const [found, setFound] = useState(/** @type {any} */ (null));
-  const page = queryText({ code_id: query.code, first: offsetIn(query.first) });
+  const page = queryText({ code_id: query.code, order: query.order, first: offsetIn(query.first) });
   const answer = useAnswer(`${AT}/${isNamed ? "addresses" : "customers"}${page}`, isNamed ? 0 : POLL_MS);
-  const { customers = [], total } = found ?? answer.value ?? {};
+  const { customers = [], total, can_rank: canRank } = found ?? answer.value ?? {};
   const hasAddresses = isNamed || found !== null;
+  const isByResult = query.order === "result" && !found;
   /** @param {any} event */
   const search = (event) => {
     event.preventDefault();
@@ -118,6 +120,7 @@ function Customers({ query, isStaff }) {
   };
   /** @param {any} each */
   const cells = (each) => [
+    ...(isByResult ? [each.rank ?? ""] : []),
     ...(hasAddresses ? [each.email ?? html`<span class="muted" title="The customer gets no mail there. A search for the address still finds the account.">not stored</span>`] : []),
     each.account ? html`<${Party} scope="account" name=${each.account} />` : each.user,
     each.alias,
@@ -125,7 +128,9 @@ function Customers({ query, isStaff }) {
     each.joined_s === null ? "" : momentText(each.joined_s * 1_000),
     countText(each.keys),
     each.value === null ? "" : moneyText(each.value),
-    each.result === null ? "" : html`<span class=${direction(each.result)}>${moneyText(each.result, true)}</span>`,
+    countText(each.resets),
+    each.is_closed ? html`<span class="state halted">closed</span>`
+      : each.result !== null && html`<span class=${direction(each.result)}>${moneyText(each.result, true)}</span>`,
   ];
   const tools = isStaff && html`
     <form onSubmit=${search}>
@@ -136,15 +141,16 @@ function Customers({ query, isStaff }) {
     <button type="button" onClick=${() => setIsNamed(!isNamed)}>${isNamed ? "Hide" : "Show"} addresses</button>
   `;
   const foot = found ? !total && "No customer has this address. A sign-up counts once its link has been used." : answer.value && html`
-    ${countedText(total, "customer")}, the newest first.${isNamed && ` The values are of ${namedTime(answer.timeMs)}.`}
+    ${countedText(total, "customer")}, ${isByResult ? "the best result" : "the newest"} first. A result counts from the last reset.${isNamed && ` The values are of ${namedTime(answer.timeMs)}.`}
     <${Pages} query=${query} name="first" size=${CUSTOMERS_PER_PAGE} total=${total} />
+    ${canRank && html` <a href=${addressOf("signups", "", { code: query.code, order: isByResult ? "" : "result" })}>${isByResult ? "Newest first" : "Order by result"}</a>`}
     ${query.code && html` <a href=${addressOf("signups")}>All customers</a>`}
   `;
   return html`
     <${Panel} title=${query.code && !found ? `Customers of code ${query.code}` : "Customers"} kind="whole tall" tools=${tools} foot=${foot}>
       <${Trouble} answer=${answer} />
       <${Table} caption="Customers" rows=${customers} cells=${cells} keyOf=${(/** @type {any} */ each) => each.user}
-        heads=${[...(hasAddresses ? ["Address"] : []), "Account", "Ranked as", "~Code", `~${zoned("Signed up")}`, "~API keys#", "~Value#", "Result#"]} />
+        heads=${[...(isByResult ? ["Rank"] : []), ...(hasAddresses ? ["Address"] : []), "Account", "Ranked as", "~Code", `~${zoned("Signed up")}`, "~API keys#", "~Value#", "Resets#", "Result#"]} />
     <//>
   `;
 }

@@ -228,3 +228,5 @@ async def test_with_partitions_there_are_codes_and_customers_but_no_ranking(tmp_
         await site.inbox.next_mail(email, "Welcome")
         (row,) = (await desk.ask("olga", "GET", f"{AT}/addresses")).body["customers"]
         assert (row["email"], row["code_id"], row["value"]) == (email, made["id"], None)
+        refused = await desk.ask("olga", "GET", f"{AT}/customers?code_id={made['id']}&order=result")
+        assert "one partition" in refused.body["detail"]
