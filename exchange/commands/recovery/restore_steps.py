@@ -60,6 +60,10 @@ from replicated_exchange.exchange.records.archive_location import open_archive
 from replicated_exchange.exchange.supervision import lifecycle
 
 _STOP_S: Final = 60
+_OTHER_NODES: Final = (
+    "That needs this release on every node. Beside a node of release 0.4 or earlier, the market "
+    "trades at once, so update all nodes before you start the first"
+)
 
 
 class Request(NamedTuple):
@@ -154,7 +158,10 @@ def _restore_all(config: Config, restores: Sequence[_Restore], request: Request)
             problem = f"the restore is complete, so continue with {_starting(config)}, but {error}"
             raise ExitWith(error.code, problem) from error
     facts = facts_of_each(config, {number: facts for number, (facts, _) in done.items()})
-    report({**facts, "started": starts}, _next_step(config, stopped, has_started=starts))
+    lines = [_next_step(config, stopped, has_started=starts)]
+    if not starts and (request.nodes or not replacing.has_one_machine(partitions)):
+        lines.append(_OTHER_NODES)
+    report({**facts, "started": starts}, *lines)
 
 
 def _stopped_partitions(config: Config) -> list[int]:

@@ -116,10 +116,11 @@ def replay(folder: Path, *words: object) -> dict[str, Any]:
     return found
 
 
-def restore(config: Path, backup: Path, *words: str) -> None:
+def restore(config: Path, backup: Path, *words: str) -> str:
     line = ["restore", str(backup), "--config", str(config), "--yes", *words]
     answer = CliRunner().invoke(cli, line, catch_exceptions=False)
     assert answer.exit_code == 0, answer.output
+    return answer.output
 
 
 def refusal(config: Path, backup: Path, *words: str) -> str:
@@ -343,7 +344,7 @@ async def test_nodes_restored_one_by_one_are_one_cluster_and_refuse_one_that_was
     production: Production, target: Path
 ) -> None:
     data = load(target).data_dir
-    restore(target, production.backup, "--node", "1")
+    assert "needs this release on every node" in restore(target, production.backup, "--node", "1")
     restore(target, production.backup, "--node", "2", "--no-gateways")
     assert made_in(target) == [*production.manifest.processes, "node-1", "node-2"]
     for node in (1, 2):

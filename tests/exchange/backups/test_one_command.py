@@ -106,6 +106,7 @@ async def test_it_sets_the_data_of_the_chosen_partitions_aside(tmp_path, only):
     said = await exchange.output(*words)
     assert said.startswith(f"partition {len(only) // 2}: LOST")
     assert said.rindex(": LOST") < said.index("backup of")
+    assert "on every node" not in said  # all nodes are here, and start with this program
     aside = [len([*e.data_dir.glob("aside/*/node-*")]) for e in exchange.config.all_partitions()]
     assert aside == [0 if only else 3, 3]
     async with started(exchange):
