@@ -183,7 +183,7 @@ class PasskeyHandlers:
         head = self._directory.head(CommandKind.ADD_PASSKEY, user)
         changed = await self._change(AddPasskey(*head, *created, label, (*recovery.values(),)))
         if self._logins.mail:
-            await self._logins.mail.report_passkey(user.name)
+            await self._logins.mail.report("passkey", user.name)
         answer = json_response(AddedPasskey(created.passkey_id, [*recovery]))
         return self._logins.with_login(answer, changed)
 

@@ -304,7 +304,8 @@ class WebSite:
             self.access_log.start()
         await self.server.set_up()
         await self._market_data.start()
-        self._watching = [*map(asyncio.create_task, (self._status.watch(), self.dates.follow()))]
+        jobs = self._status.watch(), self.dates.follow(), self._mailboxes.send_waiting()
+        self._watching = [*map(asyncio.create_task, jobs)]
         for task in self._watching:
             task.add_done_callback(report_failure)
 
@@ -346,12 +347,13 @@ class WebSite:
         signup, post_trade = self.settings.signup, self._post_trade
         registry = Registry(self._ask_home, self.settings.factor_key, post_trade)
         links = Links(signup, self._authentication, post_trade, self.entry.counters, registry)
+        self._mailboxes = Mailboxes(links, registry, post_trade)
         logins = Logins(
             *(self._authentication, self.settings.login, Codes(self.settings.factor_key), user_of),
             has_tls=self.settings.tls is not None,
             equity_of=self._equity,
             name_of=registry.user_name if signup.is_enabled else None,
-            mail=Mailboxes(links, registry, post_trade) if signup.is_enabled else None,
+            mail=self._mailboxes if signup.is_enabled else None,
         )
         return [
             *self._order_routes,

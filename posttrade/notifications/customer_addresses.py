@@ -16,6 +16,7 @@ from replicated_exchange.oms.state.signups import DIGEST_BYTES
 from replicated_exchange.posttrade.consumer import Unavailable
 from replicated_exchange.posttrade.gateway_port import Caller, PortRoute, Refusal
 from replicated_exchange.posttrade.notifications.database import Database, address_key
+from replicated_exchange.posttrade.notifications.letter_texts import LetterKind
 from replicated_exchange.posttrade.reports.remote import CUSTOMERS_PATH
 from replicated_exchange.protocols.mail_addresses import keyed_digest
 
@@ -63,8 +64,13 @@ def address_routes(database: Database) -> list[PortRoute]:
 
 
 def _mailboxes(user: str, db: sqlite3.Connection) -> list[str]:
-    query = "SELECT lower(address) FROM destinations WHERE (user, channel) = (?, 'MAIL')"
-    return [address for (address,) in db.execute(query, (user,))]
+    """A sign-up has its destination only a moment after its confirmation."""
+    query = (
+        "SELECT lower(address) FROM destinations WHERE (user, channel) = (?1, 'MAIL') "
+        "UNION SELECT address FROM letters WHERE user = ?1 AND kind IN (?2, ?3)"
+    )
+    values = user, LetterKind.CONFIRM, LetterKind.CONFIRMED
+    return [address for (address,) in db.execute(query, values)]
 
 
 def _answer(asked: _Question, db: sqlite3.Connection) -> dict[str, Any]:

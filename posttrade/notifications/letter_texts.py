@@ -34,6 +34,7 @@ class LetterKind(StrEnum):
     """No mail: see address_moves.py."""
     LEFT = "left"
     MOVED = "moved"
+    CLOSED = "closed"
 
     @property
     def has_link(self) -> bool:
@@ -112,6 +113,13 @@ _TEXTS: Final = {
         "User {user} logs in with this mail address now, and it gets the notifications that the "
         "old one got:",
         "{page}/",
+    ),
+    LetterKind.CLOSED: (
+        "Your account at {host} is closed",
+        "User {user} has closed the account. Its API keys have ended, and it cannot trade again. "
+        "You can still log in and read your statements:",
+        "{page}/",
+        "If that was not you, change your password, and contact the exchange's operator at once.",
     ),
     LetterKind.CHANGED: (
         "Your password at {host} has changed",

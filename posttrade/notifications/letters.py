@@ -147,9 +147,8 @@ class Letters:
         db.execute("INSERT OR IGNORE INTO address_keys VALUES (?, ?)", key)
         if what := _COUNTED.get(letter.kind):
             rules = self._rules
-            self._count(
-                db, f"{what} {counted_as}", rules.mails_per_address, f"{what} for one address"
-            )
+            whose = "of one user" if letter.kind is LetterKind.NEW_ADDRESS else "for one address"
+            self._count(db, f"{what} {counted_as}", rules.mails_per_address, f"{what} {whose}")
             self._count(db, what, rules.mails_per_hour, what)
         if letter.kind is not LetterKind.UNKNOWN:
             self._insert(db, letter)

@@ -24,7 +24,6 @@ from replicated_exchange.gateway.login.factor_routes import EnrolmentRequest, co
 from replicated_exchange.gateway.login.logins import Logins
 from replicated_exchange.gateway.web.post_trade import PostTrade
 from replicated_exchange.gateway.web.signup.links import Email, Links, LinkToken, MailRequested
-from replicated_exchange.gateway.web.signup.mailboxes import Mailboxes
 from replicated_exchange.gateway.web.signup.registry import Registry
 from replicated_exchange.gateway.web.v1 import logins as v1
 from replicated_exchange.oms.commands import (
@@ -62,9 +61,11 @@ class Refusals(Struct):
 
 
 class Customer(Struct):
-    """`resets` has the time of each reset, and `resetCash` is the cash after the next one."""
+    """`resets` has the time of each reset, and `resetCash` is the cash after the next one. `email`
+    is null for an API key, and if the address is not stored or cannot be read now."""
 
     account: str
+    email: str | None
     isPaper: bool
     isClosed: bool
     resets: list[str]
@@ -137,19 +138,6 @@ def _person(call: Call) -> User:
     return call.identity.user
 
 
-def _customer(user: User, facts: answers.SelfService) -> Customer:
-    refusals = facts["of_key"], facts["of_address"], facts["of_reset"], facts["of_closing"]
-    return Customer(
-        account=user.account,
-        isPaper=facts["is_paper"],
-        isClosed=facts["is_closed"],
-        resets=[*map(time_text, facts["resets_ns"])],
-        maxResets=facts["max_resets"],
-        resetCash=money_text(facts["cash"]),
-        refusals=Refusals(*(each or None for each in refusals)),
-    )
-
-
 class CustomerHandlers:
     """Any gateway can take any step. All methods raise ApiError."""
 
@@ -163,7 +151,6 @@ class CustomerHandlers:
     ) -> None:
         self._links, self._registry, self._logins = links, registry, logins
         self._directory, self._post_trade, self._ask_home = logins.directory, post_trade, ask_home
-        self._mailboxes = Mailboxes(links, registry, post_trade)
         self._changes = RateLimit(_CHANGES_PER_MINUTE, _CHANGES_PER_MINUTE)
 
     def routes(self) -> list[Route]:
@@ -208,7 +195,7 @@ class CustomerHandlers:
     async def show(self, call: Call) -> Customer:
         """GET /v1/customer."""
         await self._check_rules()
-        return _customer(call.identity.user, await self._facts(call.identity.user))
+        return await self._customer(call, await self._facts(call.identity.user))
 
     # --- API keys ---
 
@@ -233,8 +220,7 @@ class CustomerHandlers:
         if await self._directory.request(AddOwnKey(*head, key.key_id, end_s, key.digest)) is None:
             _refuse_if((await self._facts(user))["of_key"])
             raise _away()
-        if address := await self._mailboxes.address_of(user.name):
-            await self._links.notify("key", address, user.name)
+        await self._report("key", user)
         return NewApiKey(key.key_id, _end_text(end_s), key.secret)
 
     async def revoke_key(self, call: Call) -> None:
@@ -298,7 +284,8 @@ class CustomerHandlers:
             return False
 
         head = self._directory.head(CommandKind.RESET_OWN_ACCOUNT, user)
-        return await self._repeat(user, ResetOwnAccount(*head, number), is_done)
+        facts = await self._repeat(user, ResetOwnAccount(*head, number), is_done)
+        return await self._customer(call, facts)
 
     async def close(self, call: Call) -> Customer:
         """POST /v1/customer/close."""
@@ -313,16 +300,19 @@ class CustomerHandlers:
             _refuse_if(facts["of_closing"])
             return False
 
-        is_done(await self._facts(user))  # a refusal must not use a code up
+        is_done(before := await self._facts(user))  # a refusal must not use a code up
         head = self._directory.head(CommandKind.CLOSE_OWN_ACCOUNT, await self._fresh(call))
-        return await self._repeat(user, CloseOwnAccount(*head), is_done)
+        facts = await self._repeat(user, CloseOwnAccount(*head), is_done)
+        if not before["is_closed"] or before["awaits_write_off"]:
+            await self._report("closed", user)
+        return await self._customer(call, facts)
 
     async def _repeat(
         self,
         user: User,
         command: ResetOwnAccount | CloseOwnAccount,
         is_done: Callable[[answers.SelfService], bool],
-    ) -> Customer:
+    ) -> answers.SelfService:
         """The nodes book only once the last order is canceled."""
         end_s, pause_s = system.monotonic() + CONFIRMATION_S, 0.0
         facts = await self._facts(user)
@@ -336,9 +326,28 @@ class CustomerHandlers:
                 facts, pause_s = await self._facts(user), _PAUSE_S
             except ApiError as error:
                 raise ApiError(Code.OUTCOME_UNKNOWN, detail) from error
-        return _customer(user, facts)
+        return facts
 
     # --- common steps ---
+
+    async def _customer(self, call: Call, facts: answers.SelfService) -> Customer:
+        user, mail = call.identity.user, self._logins.mail
+        address = await mail.address_of(user.name) if mail and not call.identity.key_id else ""
+        refusals = facts["of_key"], facts["of_address"], facts["of_reset"], facts["of_closing"]
+        return Customer(
+            account=user.account,
+            email=address or None,
+            isPaper=facts["is_paper"],
+            isClosed=facts["is_closed"],
+            resets=[*map(time_text, facts["resets_ns"])],
+            maxResets=facts["max_resets"],
+            resetCash=money_text(facts["cash"]),
+            refusals=Refusals(*(each or None for each in refusals)),
+        )
+
+    async def _report(self, kind: str, user: User) -> None:
+        if self._logins.mail:
+            await self._logins.mail.report(kind, user.name)
 
     async def _admit(self, call: Call) -> User:
         """The user of a request that changes something."""

@@ -128,11 +128,11 @@ class Links:
             "POST", "/letters", body={"kind": kind, "address": address} | more
         )
 
-    async def notify(self, kind: str, address: str, user: str) -> None:
-        """The same for a mail about something that has happened, whether or not that succeeds."""
+    async def report_confirmation(self, address: str, user: str) -> None:
+        """Hasten the welcome mail. The post-trade process also finds the new user by itself."""
         with suppress(ApiError, TimeoutError):
             async with asyncio.timeout(_NOTICE_S):
-                await self.mail(kind, address, user=user)
+                await self.mail("confirmed", address, user=user)
 
     async def hashed(self, password: str) -> str:
         async with self._hashing:  # a hash occupies a core for 50 ms

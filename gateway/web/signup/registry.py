@@ -100,7 +100,7 @@ class Registry:
         """The name under which a login is checked. An unknown address gets one that no user has,
         and that is the same for all its spellings: wrong passwords must be counted as for a known
         one."""
-        if (address := bare_address(typed)) is None:
+        if (address := bare_address(typed.strip())) is None:
             return typed
         if self._logins.take(origin(peer), system.time()).wait_s:
             raise ApiError(Code.TOO_MANY_LOGINS, headers={"Retry-After": "60"})

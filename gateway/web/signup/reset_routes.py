@@ -112,7 +112,8 @@ class ResetHandlers:
         hashed = await self._links.hashed(asked.password)
         if await self._directory.change_password(user, hashed) is None:
             raise ApiError(Code.LINK_ENDED, _USED)
-        await self._links.notify("changed", address, user.name)
+        if self._logins.mail:
+            await self._logins.mail.report("changed", user.name, address)
 
     async def _holder(self, call: Call) -> tuple[str, User]:
         """The address and the user of a link that is still valid. Raises ApiError."""

@@ -191,7 +191,7 @@ class SignupHandlers:
             head = CommandKind.SIGN_UP, logins.directory.owner, system.token_hex(8), applicant.name
             secrets = bytes.fromhex(applicant.invitation), await self._links.hashed(password)
             if user := await logins.directory.request(SignUp(*head, *digests, *secrets)):
-                await self._links.notify("confirmed", applicant.address, name)
+                await self._links.report_confirmation(applicant.address, name)
                 return await logins.logged_in(user)
             _, facts = await self._look_up(applicant)
         if facts.user == name and (user := await logins.by_password(call, name, password, "")):

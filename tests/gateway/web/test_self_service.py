@@ -84,6 +84,31 @@ async def test_keys_are_made_listed_and_revoked_only_by_their_owner(site):
     assert "revoke one first" in await ann.refusal(409, "/v1/keys")
 
 
+async def test_a_key_right_after_the_sign_up_is_reported(site):
+    new = Person(site, *await site.customer("new@a.test"))
+    key = await new.key()
+    await site.inbox.next_mail("new@a.test", "An API key was made")
+    assert (await new.ask("GET", "/v1/customer"))["email"] == "new@a.test"
+    assert (await site.web.ask(key, "GET", "/v1/customer")).body["email"] is None
+    assert (await site.post("/v1/login", user=" new@a.test ", password=PASSWORD)).status == 200
+
+
+async def test_mails_about_access_wait_for_the_post_trade_process(site):
+    joe = await person(site, "joe@a.test")
+    await site.post("/v1/password-reset", email="joe@a.test")
+    token = await site.inbox.token("joe@a.test", "Reset your password")
+    await site.exchange.kill("posttrade")
+    try:
+        await joe.key()
+        await joe.ask("POST", CLOSE, {"account": joe.account})
+        reset = await site.post("/v1/password-reset/confirm", token=token, password="other horse 7")
+        assert reset.status == 204
+    finally:
+        site.exchange.spawn("posttrade")
+    for subject in ("An API key was made", "Your account at", "Your password at"):
+        await site.inbox.next_mail("joe@a.test", subject)
+
+
 async def test_a_user_of_a_member_makes_no_key(site):
     user = await site.web.add_user("clerk")
     login = await site.post("/v1/login", user="clerk", password=user.password)
@@ -217,3 +242,30 @@ async def test_a_reset_and_a_closing_with_unsettled_trades_keep_the_books(site):
     assert (await verb("clearing", "fails"))["fails"] == []
     held = await gus.ask("GET", "/v1/portfolio")
     assert (held["buyingPower"], held["withdrawable"], held["holdings"]) == ("10000.00", "0.00", [])
+
+
+@pytest.mark.embedded(start="2027-03-01T10:00:00-05:00")
+async def test_an_unpaid_dividend_is_a_part_of_the_new_cash_and_makes_no_debt(tmp_path):
+    async with signup_lab(tmp_path, {"clearing.settled_cash": "true"}) as site:
+        dealer = await site.web.add_user("dealer", "ACC2")
+        await site.web.act((CommandKind.ADJUST_POSITIONS, (("ACC2", "AAPL", 500, 0),)))
+        kim, lou = await person(site, "kim@a.test"), await person(site, "lou@a.test")
+
+        async def run(*lines):
+            return [await site.exchange.verb(*each.split()) for each in lines][-1]
+
+        for each in (kim, lou):
+            await each.order("BUY", 50, "100", dealer)
+        await run(
+            "users signup resets 1",
+            "clearing announce AAPL --record-date 2027-03-02 --payment-date 2027-03-04",
+            *("market end-day", "instruments dividend AAPL 1.00"),
+        )
+        await kim.ask("POST", RESET, {"number": 1})
+        await lou.ask("POST", CLOSE, {"account": lou.account})
+        assert (await kim.ask("GET", "/v1/portfolio"))["buyingPower"] == "9950.00"
+        for _ in range(4):
+            await run("clearing settle --force", "market open", "market end-day")
+            assert (await run("clearing check", "clearing debts"))["debts"] == []
+        assert (await kim.ask("GET", "/v1/portfolio"))["buyingPower"] == "10000.00"
+        assert (await lou.ask("GET", "/v1/portfolio"))["settledCash"] == "0.00"
