@@ -22,11 +22,11 @@ from replicated_exchange.oms.state.exchange_state import ExchangeState
 from replicated_exchange.oms.state.operator_tasks import LedgerUse, Needs
 from replicated_exchange.oms.state.paper_accounts import CLOSING_NOTE, RESET_NOTE, PaperRecord
 from replicated_exchange.oms.state.sessions import Session
-from replicated_exchange.oms.state.signups import BLOCK_NOTE
 from replicated_exchange.oms.state.users import User
 from replicated_exchange.oms.trading.cancels import continue_cancels
 from replicated_exchange.oms.trading.competition import book_balances
 from replicated_exchange.oms.trading.kill_switch import withdraw_orders
+from replicated_exchange.oms.trading.paper_money import paper_among
 from replicated_exchange.oms.trading.payments import refusal_by_total
 from replicated_exchange.oms.trading.work import NotNow, require
 
@@ -38,14 +38,7 @@ _RESTRICTED: Final = f"the account is restricted: {_ASK}"
 
 
 def is_paper(state: ExchangeState, name: str) -> bool:
-    """Whether a sign-up has given the account all its capital, and nothing can leave it. Payments
-    under rules 6 are known only as bookings that can be reversed. O(those)."""
-    return (
-        name in state.customers.accounts
-        and state.bookings.blocks.get(name) == BLOCK_NOTE
-        and not state.paper_accounts.of(name).is_funded
-        and all(each.account != name for each in state.bookings.reversible.values())
-    )
+    return bool(paper_among(state, (name,)))
 
 
 def is_closed(state: ExchangeState, name: str) -> bool:
@@ -156,7 +149,7 @@ def _book(state: ExchangeState, name: str, cash: int, note: str, *reset_ns: int)
     paper, account = state.paper_accounts, ledger_of(state).accounts[name]
     events, _ = book_balances(state, account, cash, {}, note, POSITIONS_MAX, states_marks=True)
     # These bookings have marked the account as funded, like any deposit.
-    paper.records[name] = PaperRecord(False, (*paper.of(name).resets_ns, *reset_ns))
+    paper.records[name] = PaperRecord((), (*paper.of(name).resets_ns, *reset_ns))
     return events
 
 

@@ -8,14 +8,16 @@ from typing import Any, Final, NamedTuple
 from replicated_exchange.oms.state.big_dict import BigDict
 
 RESETS_MAX: Final = 100
+FUNDING_MAX: Final = 20
 RESET_NOTE: Final = "reset of the paper account"
 CLOSING_NOTE: Final = "end of the paper account"
 
 
 class PaperRecord(NamedTuple):
-    """`is_funded`: a payment has reached the account, so its money may be real."""
+    """`funding` has the numbers of the payments that have reached the account and are not reversed,
+    so its money may be real. A 0 stands for those beyond FUNDING_MAX."""
 
-    is_funded: bool = False
+    funding: tuple[int, ...] = ()
     resets_ns: tuple[int, ...] = ()
 
 
@@ -29,7 +31,7 @@ class PaperAccounts:
         rest = iter(rows)
         self.max_resets: int = next(rest, (0,))[0]
         self.records: BigDict[str, PaperRecord] = BigDict(
-            (name, PaperRecord(is_funded, tuple(times))) for name, is_funded, times in rest
+            (name, PaperRecord(tuple(funding), tuple(times))) for name, funding, times in rest
         )
 
     def rows(self) -> Iterator[tuple[Any, ...]]:
@@ -43,5 +45,12 @@ class PaperAccounts:
     def resets_of(self, account: str) -> int:
         return len(self.of(account).resets_ns)
 
-    def note_funds(self, account: str) -> None:
-        self.records[account] = self.of(account)._replace(is_funded=True)
+    def note_funds(self, account: str, number: int, reverses: int) -> None:
+        """Follow booking `number`. `reverses` is 0 unless that is a reversal."""
+        record = self.of(account)
+        funding = record.funding
+        if reverses and reverses in funding:
+            funding = tuple(each for each in funding if each != reverses)
+        elif 0 not in funding:
+            funding += (number if len(funding) < FUNDING_MAX else 0,)
+        self.records[account] = record._replace(funding=funding)

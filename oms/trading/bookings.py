@@ -154,7 +154,8 @@ def report_booking(
         team.capital = clamped(team.capital + amount + worth)
     is_funding = reason in _FUNDING and state.rules.notes_funded_accounts
     if is_funding and state.bookings.blocks.get(account.name) == BLOCK_NOTE:
-        state.paper_accounts.note_funds(account.name)
+        reverses = reference if reason == BookingReason.REVERSAL else 0
+        state.paper_accounts.note_funds(account.name, state.bookings.last_number, reverses)
     balances = clamped(account.cash), 0 if position is None else clamped(position.quantity)
     moved = clamped(amount), symbol, clamped(quantity), clamped(cost)
     head = state.bookings.last_number, account.name, int(reason)

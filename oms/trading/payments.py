@@ -13,6 +13,7 @@ from replicated_exchange.oms.accounts.limits import HIGHEST_VALUE, outgrows
 from replicated_exchange.oms.commands import Command, CommandKind
 from replicated_exchange.oms.price import format_exactly
 from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.trading.paper_money import warnings_of_funding
 
 if TYPE_CHECKING:
     from replicated_exchange.oms import answers
@@ -272,6 +273,8 @@ def warnings_about(state: ExchangeState, payment: Payment, command: Command) -> 
         return []
     warnings = [] if reference_in(command) else _equal_payments(state, payment, command)
     warnings += _similar_references(state, command) + _equal_corrections(state, [payment])
+    if payment.amount > 0:
+        warnings += warnings_of_funding(state, [payment.target or payment.account])
     value = _value_of(state, payment)
     if value > max(PLAUSIBLE_VALUE, PLAUSIBLE_FACTOR * abs(account.equity)):
         warnings.append(
@@ -346,4 +349,5 @@ def _delivery_facts(state: ExchangeState, cells: Sequence[Any], reference: Any) 
     command = int(CommandKind.ADJUST_POSITIONS), rows, reference
     is_started = bool(reference) and _identity(command)[0] in state.payments.references
     doubts = _similar_references(state, command) + _equal_corrections(state, _deliveries(rows))
+    doubts += warnings_of_funding(state, (account for account, *_ in rows))
     return {"warnings": [] if is_started else doubts, "by_limit": refusal_by_limit(state, command)}

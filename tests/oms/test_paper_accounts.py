@@ -13,9 +13,10 @@ from replicated_exchange.oms.events import TradingState
 from replicated_exchange.oms.events.kyc import KycState
 from replicated_exchange.oms.events.users import TO_WEB_GATEWAYS
 from replicated_exchange.oms.queries.self_service import customer_facts
-from replicated_exchange.oms.state import bookings, cancels
+from replicated_exchange.oms.state import bookings, cancels, paper_accounts
 from replicated_exchange.oms.state.signups import SignupMode, SignupRules
 from replicated_exchange.oms.state.snapshots.invariants import check_invariants
+from replicated_exchange.oms.trading.payments import payment_facts
 
 CASH, ANN, BUY, SELL = 10_000_0000, "C000000001", 1, 2
 RULES = SignupRules(int(SignupMode.OPEN), 9, int(AccountType.CASH), CASH, False, "", 500, 10**10)
@@ -95,6 +96,44 @@ def test_neither_is_possible_after(command, cause, monkeypatch):
     if cause == "real money":
         assert "no paper account" in site.act("ann", Kind.CLOSE_ACCOUNT, ANN).problem
     assert site.held() == before
+
+
+@pytest.mark.parametrize(
+    "command",
+    [
+        DEPOSIT,
+        (Kind.TRANSFER_ASSETS, "LONG", ANN, 5_0000, "", 0, ""),
+        (Kind.ADJUST_POSITIONS, ((ANN, "INTC", 5, 0),)),
+    ],
+)
+def test_a_payment_warns_and_its_reversal_gives_the_paper_account_back(command):
+    site = Site()
+    fields = (command[0], ANN, "INTC", 5) if command[0] == Kind.ADJUST_POSITIONS else command
+
+    def warns():
+        found = payment_facts(site.state, int(fields[0]), *fields[1:], "")["warnings"]
+        return any("is a paper account" in each for each in found)
+
+    assert warns()
+    assert payment_facts(site.state, int(Kind.ADJUST_CASH), "LONG", 5_0000, "")["warnings"] == []
+    for _ in range(2):
+        site.do(*command)
+    for booking in [x.number for x in site.state.bookings.reversible.values() if x.account == ANN]:
+        assert not (warns() or site.facts()["is_paper"])
+        assert site.act("ann", Kind.REVERSE_BOOKING, booking, True).outcome == "carried out"
+    site.own(Kind.RESET_OWN_ACCOUNT, 1)
+    assert (site.held(), len(site.facts()["resets_ns"])) == ((CASH, 0, 0), 1)
+
+
+def test_a_payment_beyond_the_remembered_ones_is_never_taken_for_reversed(monkeypatch):
+    monkeypatch.setattr(paper_accounts, "FUNDING_MAX", 1)
+    site = Site()
+    for _ in range(3):
+        site.do(*DEPOSIT)
+    for booking in [*site.state.bookings.reversible][:2]:
+        site.do(Kind.REVERSE_BOOKING, booking, True)
+    site.state.bookings.reversible.clear()  # as after 10,000 later payments
+    assert not site.facts()["is_paper"]
 
 
 def test_a_deposit_under_rules_6_counts_too():
