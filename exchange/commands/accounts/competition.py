@@ -486,7 +486,7 @@ def ranking(config: Config, number: int | None, as_csv: bool) -> None:
 def _ranking(config: Config, number: int) -> tuple[dict[str, Any], Table]:
     found = ask(config, catalog.ROUND, number)
     if not found["rounds"]:
-        raise Failed(_NO_COMPETITION)
+        raise Failed(f"{_NO_COMPETITION}. The operations page ranks customers under Sign-ups")
     if not found["round"]:
         first, last = found["rounds"][0], found["rounds"][-1]
         raise Failed(

@@ -109,7 +109,9 @@ def apply_signup(config: Config, *, is_trusted: bool) -> tuple[list[str], list[i
         return [f"{_MODES[theirs.mode]}; {differ} the file: --changes applies the file"], []
     waiting = proposals_in(act(config, SetSignupRules(CommandKind.SET_SIGNUP_RULES, *ours)))
     restart = "; restart web gateways and a post-trade process that run without [signup]"
-    return [_MODES[ours.mode] + restart * (theirs == SignupRules())], waiting
+    if theirs == SignupRules():
+        return [_MODES[ours.mode] + restart], waiting
+    return [f"{_MODES[ours.mode]}, with the template of the file"], waiting
 
 
 @config_verb(signup, "show", "exchange users signup show")

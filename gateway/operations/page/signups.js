@@ -81,7 +81,7 @@ export function Signups({ mayAct, seesAlerts, place: { query } }) {
     ${made && html`<${NewCode} made=${made} waits=${made.change && !invitations.some((/** @type {any} */ each) => each.id === made.id)} />`}
     <${Panel} title="Invitation codes" kind="whole" tools=${tools} foot=${foot}>
       ${total ? html`
-        <${Table} caption="Invitation codes" heads=${["Id", "~Note", "Status", "Used#", `~${zoned("Until")}`, "~Gives", "#"]}
+        <${Table} caption="Invitation codes" heads=${["Id", "Note", "~Status", "Used#", `~${zoned("Until")}`, "~Gives", "#"]}
           rows=${invitations} cells=${cells} keyOf=${(/** @type {any} */ each) => each.id} />
       ` : html`<p class="empty">There is no code.</p>`}
     <//>

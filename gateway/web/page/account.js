@@ -1,7 +1,7 @@
 /** The view "account": what the account is worth, and what its customer can change. */
 
 import { html, useEffect, useState } from "./vendor/preact-htm.js";
-import { AddressDialog, CloseDialog, KeyDialog, ResetDialog, RevokeDialog, SecretDialog, sentenceOf } from "./account-dialogs.js";
+import { AddressDialog, CloseDialog, KeyDialog, ResetDialog, RevokeDialog, SecretDialog, sentenceOf, useLinkHint } from "./account-dialogs.js";
 import { Positions } from "./blotter.js";
 import { direction, moneyText, toUnits } from "./numbers.js";
 import { refreshPortfolio } from "./portfolio.js";
@@ -12,7 +12,7 @@ import { shownTime } from "./times.js";
 import { ValueHistory } from "./value-history.js";
 
 /**
- * @typedef {{account: string, isPaper: boolean, isClosed: boolean, resets: string[], maxResets: number, resetCash: string,
+ * @typedef {{account: string, email: string | null, isPaper: boolean, isClosed: boolean, resets: string[], maxResets: number, resetCash: string,
  *   refusals: Record<"key" | "email" | "reset" | "close", string | null>}} Customer
  * @typedef {{keyId: string, expires: string | null}} Key
  */
@@ -42,7 +42,8 @@ export function AccountView() {
     request("GET", "/v1/customer").then(setCustomer), request("GET", "/v1/keys").then((found) => setKeys(found.keys)),
   ]).then(() => setProblem(""), (error) => setProblem(sentenceOf(error)));
   const verification = useStore(store, (state) => state.status?.verification);
-  useEffect(load, [verification]); // an operator can close the account
+  const linkHint = useLinkHint();
+  useEffect(load, [verification, linkHint]); // an operator can close the account, and a link changes the address
   /** A request without an answer may have had its effect too. @param {any} [answer] */
   const onClose = (answer) => {
     setDialog(answer?.secret ? { view: SecretDialog, apiKey: answer } : null);
@@ -76,7 +77,7 @@ export function AccountView() {
         <section class="panel" aria-label="Settings">
           <header><h2>Settings</h2></header>
           <ul>
-            ${row("Mail address", "You log in with it, and it gets your notifications.", customer.refusals.email, "Change address", AddressDialog)}
+            ${row("Mail address", `You log in with ${customer.email ?? "it"}, and it gets your notifications.`, customer.refusals.email, "Change address", AddressDialog)}
             ${customer.maxResets > 0 && row(
               "Start again", `With ${moneyText(toUnits(customer.resetCash))} in cash. Resets left: ${customer.maxResets - customer.resets.length}.`,
               customer.refusals.reset, "Reset account", ResetDialog)}

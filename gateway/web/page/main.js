@@ -41,7 +41,7 @@ function Page() {
   const linkHint = useLinkHint();
   if (user === undefined) return html`<p class="starting">Waiting for the exchange …</p>`;
   return html`
-    ${user === null || hasLink ? html`<${Entrance} key=${linkHint} reason=${reason || linkHint} />`
+    ${user === null || hasLink ? html`<${Entrance} reason=${reason} hint=${linkHint} />`
       : user.pending ? html`<${PendingLogin} title=${APP_NAME} user=${user} resume=${resume} logOut=${logOut} />`
       : user.firm ? html`<${FirmDesk} user=${user} />` : html`<${Workspace} />`}
     <${Notices} />

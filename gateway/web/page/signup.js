@@ -46,8 +46,8 @@ export function useHasLink() {
   return useStore(entrance, (state) => state.form === "confirm" || state.form === "reset");
 }
 
-/** @param {{reason: string}} props why the login form appears */
-export function Entrance({ reason }) {
+/** @param {{reason: string, hint: string}} props why the login form appears; the hint outlasts a wrong password */
+export function Entrance({ reason, hint }) {
   const [form, secret] = [useStore(entrance, (state) => state.form), useStore(entrance, (state) => state.secret)];
   const options = useOptions();
   if (store.state.user) return html`<${LoggedIn} user=${store.state.user.user} />`;
@@ -59,6 +59,7 @@ export function Entrance({ reason }) {
   const isOn = options !== null && options.mode !== "off";
   return html`
     <${LoginForm} title=${APP_NAME} canReset=${isOn} reason=${reason} logIn=${logIn} resume=${resume} userLabel=${isOn ? "Email or user" : "User"}>
+      ${hint && html`<p role="status">${hint}</p>`}
       ${isOn && html`
         <p class="other-forms">
           <button type="button" class="quiet" onClick=${() => show("forgotten")}>Forgot password?</button>
