@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import suppress
-from datetime import UTC, datetime, timedelta
+from datetime import UTC, datetime, time, timedelta
 from operator import attrgetter
-from typing import Final
+from typing import Final, NamedTuple
 
 from replicated_exchange.backtest.trade_bars import INTERVALS_S
 from replicated_exchange.backtest.views import Bar, moment_of, ns_of
@@ -20,6 +20,14 @@ LAG: Final = timedelta(seconds=0.5)
 """The time that the last trades of an interval get to reach its candle."""
 _LOOK_S: Final = 5.0
 """The exchange's clock decides when a bar has ended, and an embedded one can jump."""
+
+
+class Ended(NamedTuple):
+    """Bars, the oldest of each instrument first. `time` is the exchange's at `loop_s`."""
+
+    bars: list[Bar]
+    time: datetime
+    loop_s: float
 
 
 class LiveBars:
@@ -36,19 +44,24 @@ class LiveBars:
         """The latest 1,000 bars of each instrument that have ended."""
         return await self._read(None, self._until)
 
-    async def follow(self) -> AsyncIterator[list[Bar]]:
-        """The bars that have ended since, the oldest of each instrument first."""
+    async def follow(self, takes_orders: Callable[[], bool]) -> AsyncIterator[Ended]:
+        """The bars that have ended since. A daily one ends at midnight, and waits until the market
+        `takes_orders`, so that its orders trade at the open as in a backtest."""
         length = timedelta(seconds=INTERVALS_S[self._interval])
         while True:
             pause_s = 1.0
             with suppress(Unavailable):
                 now = time_of(await self._trader.get("/v1/time")) - LAG
-                if (until := self._start_of(now)) > self._until:
+                loop_s = asyncio.get_running_loop().time()
+                if (until := self._start_of(now)) <= self._until:
+                    pause_s = (self._start_of(until + 1.5 * length) - now).total_seconds()
+                elif self._interval == "1d" and not takes_orders():
+                    pause_s = _LOOK_S
+                else:
                     bars = await self._read(self._until, until)
                     self._until = until
-                    yield bars
+                    yield Ended(bars, now + LAG, loop_s)
                     continue
-                pause_s = (self._start_of(until + 1.5 * length) - now).total_seconds()
             await asyncio.tasks.sleep(min(max(pause_s, 0.01), _LOOK_S))
 
     def _start_of(self, moment: datetime) -> datetime:
@@ -60,9 +73,21 @@ class LiveBars:
 
     async def _read(self, start: datetime | None, end: datetime) -> list[Bar]:
         prices_of = attrgetter("open", "high", "low", "close")
+        start, end = start and self._stamp_of(start), self._stamp_of(end)
         return [
-            Bar._make((x.time.astimezone(self._zone), symbol, *map(float, prices_of(x)), x.volume))
+            Bar._make((self._time_of(x.time), symbol, *map(float, prices_of(x)), x.volume))
             for symbol in self._symbols
             for x in await self._trader.candles(symbol, self._interval, start=start, end=end)
             if x.time < end
         ]
+
+    def _stamp_of(self, start: datetime) -> datetime:
+        """In every zone, a daily candle has midnight UTC of its date."""
+        if self._interval != "1d":
+            return start
+        return datetime.combine(start.astimezone(self._zone).date(), time(), UTC)
+
+    def _time_of(self, stamp: datetime) -> datetime:
+        if self._interval != "1d":
+            return stamp.astimezone(self._zone)
+        return datetime.combine(stamp.astimezone(UTC).date(), time(), self._zone)

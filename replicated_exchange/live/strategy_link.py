@@ -26,7 +26,7 @@ from replicated_exchange.clients.errors import (
 from replicated_exchange.clients.orders import Order, Update
 from replicated_exchange.clients.values import Book, Instrument, Portfolio, Quote, Trade, time_of
 from replicated_exchange.cluster.machine import system
-from replicated_exchange.live.strategy_bars import LiveBars
+from replicated_exchange.live.strategy_bars import Ended, LiveBars
 from replicated_exchange.market.messages import Cancel, Enter, Reduce, Replace, Request, SetState
 from replicated_exchange.matching.types import BUY, OrderType, Side
 from replicated_exchange.protocols.event_positions import Position, reaches
@@ -92,7 +92,7 @@ class StrategyLink:
     """Only `notes`, `number_of` and `warning` are used by the strategy's thread."""
 
     def __init__(self, trader: AsyncTrader) -> None:
-        self.notes = deque[Refusal | Trade | list[Bar]]()
+        self.notes = deque[Refusal | Trade | Ended]()
         self._statement: Statement | None = None
         self._trader, self._stream = trader, trader._stream
         self._prefix = f"strategy-{system.token_hex(8)}-"
@@ -359,7 +359,11 @@ class StrategyLink:
                 self._statement = await self._read_account()
 
     async def _follow_bars(self, bars: LiveBars) -> None:
-        async for ended in bars.follow():
+        def takes_orders() -> bool:
+            markets = filter(None, map(self._market, self._shown))
+            return any(quote.state != "halted" for quote, _ in markets)
+
+        async for ended in bars.follow(takes_orders):
             self.notes.append(ended)
             self._stream.wake()
 

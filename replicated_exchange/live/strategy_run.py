@@ -28,6 +28,7 @@ from replicated_exchange.clients.errors import ExchangeError, OutcomeUnknown
 from replicated_exchange.clients.loop_thread import Run
 from replicated_exchange.clients.orders import Update
 from replicated_exchange.cluster.machine import system
+from replicated_exchange.live.strategy_bars import Ended
 from replicated_exchange.live.strategy_books import LAG_NS, OthersBooks
 from replicated_exchange.live.strategy_link import (
     WOULD_TRADE,
@@ -53,6 +54,8 @@ from replicated_exchange.protocols.event_positions import Position, later, reach
 STREAMED_LEVELS: Final = 20
 _EARLY_NS: Final = 1_000
 """A loop may wake a little before its time, and a float is less exact than the floor's clock."""
+_JUMP_NS: Final = 5 * SECOND_NS
+"""An exchange's clock that is so far ahead has jumped, which the loop's clock does not."""
 
 logger = system.logger(__name__)
 
@@ -186,7 +189,7 @@ class StrategyRun:
         desk, worth_of = self._desk, self._recorder.worth_of
         return desk.cash + sum(worth_of(each, desk.holding(each).position) for each in desk.symbols)
 
-    def _time_of(self, news: News) -> int:
+    def _time_of(self, news: News | Ended) -> int:
         return self._floor.start_ns + round((news.loop_s - self._start_s) * SECOND_NS)
 
     def _act(self, now_ns: int) -> None:
@@ -214,7 +217,7 @@ class StrategyRun:
         for note in notes:
             if isinstance(note, values.Trade):
                 floor.schedule(now_ns, self._take_trade, (note,))
-            elif isinstance(note, list):
+            elif isinstance(note, Ended):
                 floor.schedule(now_ns, self._take_bars, (note,))
         self._act(now_ns)
         if news.statement is not None and news.statement is not self._statement:
@@ -244,11 +247,14 @@ class StrategyRun:
             messages.Trade(now_ns, trade.symbol, side=0, quantity=trade.quantity, price=price)
         )
 
-    def _take_bars(self, bars: list[Bar]) -> None:
+    def _take_bars(self, ended: Ended) -> None:
         """Of the bars that an outage has held up, only the last one of each instrument is an event.
         The orders for the others would be late, and could not see each other's fills."""
+        timeline = self._desk.timeline
+        if (jump_ns := timeline.time_ns(ended.time) - self._time_of(ended)) > _JUMP_NS:
+            timeline.shift_ns -= jump_ns
         latest: dict[str, Bar] = {}
-        for bar in bars:
+        for bar in ended.bars:
             if bar.symbol in latest:
                 self._desk.bars[bar.symbol].append(latest[bar.symbol])
             latest[bar.symbol] = bar

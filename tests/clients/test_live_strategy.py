@@ -10,7 +10,14 @@ from pathlib import Path
 
 import pytest
 
-from replicated_exchange import Exchange, OutcomeUnknown, Strategy, StrategyError, backtest
+from replicated_exchange import (
+    Exchange,
+    OutcomeUnknown,
+    Strategy,
+    StrategyError,
+    backtest,
+    read_bars,
+)
 from replicated_exchange.backtest import Settings, loading, result
 from replicated_exchange.harness.deadlines import scaled
 from replicated_exchange.live.strategy_link import StrategyLink
@@ -422,3 +429,26 @@ def test_candles_are_the_bars_of_a_strategy():
         found = run(one, dips := Dips(lambda _: trade(102)), 125, interval="1m")
     assert dips.told[:-1] == [("10:02:00", [100, 102])]
     assert [(x.price, x.status) for x in found.all_orders] == [(100.67, "canceled")]
+
+
+@pytest.mark.parametrize("zone", ["America/New_York", "Asia/Tokyo"])
+def test_a_daily_bar_has_its_date_and_its_order_trades_at_the_next_open(zone, tmp_path):
+    rows = ["2024-03-07,99,101,98,100", "2024-03-08,100,103,99,102", "2024-03-11,104,105,103,105"]
+    lines = "Date,Open,High,Low,Close,Volume", *(f"{each},5000000" for each in rows)
+    (path := tmp_path / "AAPL.csv").write_text("\n".join(lines))
+    settings = {"trading_day.enabled": True, "trading_day.time_zone": zone}
+    bars = read_bars(path, time_zone=zone)
+
+    class Daily(Script):
+        def on_bar(self, bar):
+            closes = [(x.time.day, x.close) for x in self.bars("AAPL")]
+            self.told.append((f"{self.time:%d %H:%M}", closes))
+            self.buy("AAPL", 1, "market")
+
+    def jump(time):
+        return [lambda _: exchange.jump_to(time), *[lambda _: None] * 9]
+
+    with Exchange(bars=bars, start="2024-03-08T12:00", settings=settings) as exchange:
+        daily = Daily(*jump("2024-03-09T00:01"), *jump("2024-03-11T09:00"), *jump("09:31"))
+        exchange.trader("ACC1").run(daily, symbols=["AAPL"], minutes=0.6, interval="1d")
+    assert daily.told[:-1] == [("11 09:00", [(7, 100), (8, 102)]), ("filled", 1, 104, 1)]
