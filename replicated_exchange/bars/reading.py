@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from datetime import tzinfo
+from datetime import datetime, tzinfo
+from itertools import combinations, pairwise
 from os import PathLike, fsdecode
 from pathlib import Path
 from typing import Any, Final, Protocol, TypeAlias
@@ -35,6 +36,8 @@ _One: TypeAlias = str | PathLike[str] | Frame | Series
 BarsSource: TypeAlias = _One | Sequence["BarsSource"] | Mapping[str, "BarsSource"]
 
 _SYMBOLS_SHOWN: Final = 10
+_NEAR: Final = 0.75
+"""Long bars that are less than this share of their length apart overlap."""
 
 
 def read_bars(
@@ -74,13 +77,33 @@ def read_bars(
                 f"the split {split.text} is not within the bars of {_shown(result)}: correct its "
                 "symbol or date, or leave it out"
             )
-    by_length = {each.length_s: symbol for symbol, each in result.items()}
-    if len(by_length) > 1 and max(by_length) > DAY_S:
+    if any(each.length_s > DAY_S for each in result.values()):
+        _check_long_bars(result)
+    return result
+
+
+def _check_long_bars(found: Mapping[str, Series]) -> None:
+    """A long bar trades on its date, so it would reveal the prices of a period in which another
+    instrument has yet to trade."""
+    by_length = {each.length_s: symbol for symbol, each in found.items()}
+    if len(by_length) > 1:
         raise BarsError(
             f"a bar of {by_length[max(by_length)]} covers several days, so it would reveal prices "
             f"at other times than those of {by_length[min(by_length)]}: use bars of one length"
         )
-    return result
+    by_starts = {frozenset(bar.start_ns for bar in each): each for each in found.values()}
+    for (ours, one), (theirs, other) in combinations(by_starts.items(), 2):
+        both = range(max(min(ours), min(theirs)), min(max(ours), max(theirs)) + 1)
+        odd = sorted(each for each in ours ^ theirs if each in both)
+        for first_ns, next_ns in pairwise(odd):
+            is_near = next_ns - first_ns < _NEAR * one.length_s * 10**9
+            if is_near and (first_ns in ours) != (next_ns in ours):
+                day = datetime.fromtimestamp(first_ns // 10**9, one.zone).date()
+                raise BarsError(
+                    f"the bars of {one.symbol} and {other.symbol} cover several days, but have "
+                    f"different times near {day}, so one would reveal the other's future: give "
+                    "the bars of a period one date and one zone, or use daily bars"
+                )
 
 
 def _listed(values: object) -> list[object]:

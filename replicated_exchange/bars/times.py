@@ -30,6 +30,8 @@ _LONGEST_INTRADAY_S: Final = 12 * _HOUR_S
 _FURTHEST_EAST_S: Final = 13 * _HOUR_S
 _PERIODS: Final = {range(6, 9): 7, range(27, 34): 30, range(88, 95): 91, range(362, 369): 365}
 """The days of a long bar, by the days between two of them."""
+_QUIET_DAYS: Final = 5
+"""Daily bars of an instrument that rarely trades can usually be so far apart."""
 
 
 class Times(NamedTuple):
@@ -133,9 +135,12 @@ def _daily(records: Records, stamps: Sequence[int], zone: tzinfo | None) -> Time
                 "remove one of the two",
             )
     gap = median_low(b - a for a, b in pairwise(days)) if len(days) > 2 else 1
-    length = next((length for gaps, length in _PERIODS.items() if gap in gaps), 1)
-    if length > 1:
+    length = next((days for gaps, days in _PERIODS.items() if gap in gaps), gap)
+    if length > _QUIET_DAYS:
         records.notes.append(f"Each bar covers about {length} days, and trades only on its date.")
+    elif length > 1:
+        records.notes.append(f"The bars are usually {gap} days apart, but each counts as one day.")
+        length = 1
     starts_s, ends_s = (
         array("q", (_time_s(day * DAY_S + at_s, zone) for day in days))
         for at_s in (_OPEN_S, _CLOSE_S)

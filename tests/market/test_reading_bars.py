@@ -247,6 +247,26 @@ def test_weekly_bars_are_not_mixed_with_daily_ones():
         read_bars([weekly, saved(PLAIN, "Y.csv")])
 
 
+@pytest.mark.parametrize(
+    ("days", "is_refused"),
+    [
+        ("08 15 22", True),
+        ("04 12 18 25", True),
+        ("04 11 18 25", False),
+        ("11 18 25", False),
+        ("06 11 18 25", False),
+    ],
+)
+def test_long_bars_of_one_period_have_one_date(days, is_refused):
+    mondays = read(at(*(f"2024-03-{each}" for each in ("04", "11", "18", "25"))))
+    other = saved(at(*(f"2024-03-{each}" for each in days.split())), "Y.csv")
+    if is_refused:
+        with pytest.raises(BarsError, match=r"different times near 2024-03-.*one date"):
+            read_bars([mondays, other])
+    else:
+        assert [*read_bars([mondays, other])] == ["X", "Y"]
+
+
 def test_small_faults_are_repaired_with_a_note():
     series = read(f"{PLAIN}2024-03-14,0,13,12,13.1,N/A\n1969-01-02,{A}")
     assert series[2][2:] == (125_000, 131_000, 120_000, 131_000, 0)
