@@ -89,9 +89,13 @@ class BarBook:
     def lies_behind(self, price: int) -> bool:
         """Whether the bar has this price on the side from which the path has come. The bar does not
         say whether it returned there."""
-        if self.bar is None or not self._is_inside or not self.bar.low <= price <= self.bar.high:
+        if self.bar is None or not self.may_have_passed(price):
             return False
         return (price < self.price) == (self.bar.open < self.price)
+
+    def may_have_passed(self, price: int) -> bool:
+        """Whether the path is within a bar that has this price."""
+        return self.bar is not None and self._is_inside and self.bar.low <= price <= self.bar.high
 
     def _move(self, target: int) -> None:
         """Pass through each price at which an order of the strategy waits."""

@@ -55,8 +55,11 @@ class BarMarket(BacktestMarket):
 
     def __init__(self, instruments: Sequence[Instrument], *arguments: Any) -> None:
         self.spread_cost = self.expired_exits = self.guessed_exits = self._revalued_ns = 0
+        self.guessed_cancels = self.unsent_orders = 0
         self.liquidations: list[int] = []
         self._waiting: list[Enter | Reduce | Replace] = []
+        self._trails: set[int] = set()
+        """The trailing stops that were sent before this open, and so start at the last close."""
         super().__init__(instruments, *arguments)
         for account in OTHERS.values():
             self.add_account(account)
@@ -86,6 +89,7 @@ class BarMarket(BacktestMarket):
             self._waiting.clear()
             return
         self._start_day()
+        self._trails = {each.order for each in self._waiting if _trails(each)}
         if self._is_called:
             self._liquidate()
         self._send_waiting(lambda request: not isinstance(request, Enter))
@@ -116,6 +120,7 @@ class BarMarket(BacktestMarket):
         is left out, until `_start_day` needs its close."""
         for each in list(self._waiting):
             if isinstance(each, Enter) and each.symbol not in traded and _is_for_a_day(each):
+                self.unsent_orders += 1
                 self._change(Cancel(ACCOUNT, each.order))
         self._is_day_over = True
         account = self._ledger.accounts[ACCOUNT]
@@ -150,11 +155,21 @@ class BarMarket(BacktestMarket):
         if not isinstance(request, Cancel):
             self._wait(request)
         elif request.order in self._by_order:
+            self.guessed_cancels += self._may_have_traded(request.order)
             super()._change(request)
         else:  # as in the exchange, the cancel of an exit ends its whole list
             for first in [x for x in self._waiting if request.order in _numbers(x)]:
                 self._waiting.remove(first)
                 self.floor.report(self.floor.now_ns, Report(ReportKind.CANCELED, first.order))
+
+    def _may_have_traded(self, number: int) -> bool:
+        """Whether only the invented path has kept an order from trading so far."""
+        order, known = self.floor.orders.get(number), self._by_order[number]
+        if order is None or order.executed:
+            return False
+        found = self.machine.state.sessions[ACCOUNT].known_order(known.order_id)
+        price = getattr(found, "stop_price", 0) or order.price
+        return self.books[order.symbol].may_have_passed(price)
 
     def _position(self, book: BarBook) -> int:
         """With the fills whose reports have not reached the strategy."""
@@ -217,7 +232,8 @@ class BarMarket(BacktestMarket):
                 else:
                     listing.band_low = min(listing.band_low, max(low, limit))
             low, high = sorted((book.seen_price, book.price))
-            if any(low <= stop <= high for stop in self._passed_stops(request, book.price)):
+            passed = self._passed_stops(request, book.price)
+            if request.order in self._trails or any(low <= stop <= high for stop in passed):
                 listing.last_price = book.seen_price
             if isinstance(request, Enter):
                 super()._enter(request)
@@ -328,6 +344,10 @@ def _limits(request: Enter | Reduce | Replace, is_buy: bool) -> list[tuple[bool,
     exits = request.ticket.exits if isinstance(request, Enter) and request.ticket else ()
     limits = (is_buy, request.price), *((each.side == BUY, each.price) for each in exits)
     return [each for each in limits if each[1]]
+
+
+def _trails(request: Enter | Reduce | Replace) -> bool:
+    return isinstance(request, Enter) and bool(request.terms and request.terms.trail_amount)
 
 
 def _is_for_a_day(request: Enter) -> bool:

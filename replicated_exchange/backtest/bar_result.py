@@ -5,9 +5,10 @@ from __future__ import annotations
 from array import array
 from collections.abc import Sequence
 from dataclasses import replace
+from datetime import date
 from itertools import accumulate, pairwise
 from math import sqrt
-from statistics import fmean, stdev
+from statistics import fmean, median_low, stdev
 from typing import Final
 
 from replicated_exchange.arguments import UNIT
@@ -61,13 +62,8 @@ class BarRecorder(Recorder):
         times = [moment(each) for each in result.curves.times]
         equities = [(self._cash + each) / UNIT for each in self._profits]
         held = [cash * each for each in self._held]
-        if length_s > DAY_S:
-            periods = _YEAR_S / length_s
-        else:
-            starts = (moment(result.curves.times[at] - 1) for at in self._day_ends[1:])
-            saturdays = sum(each.weekday() == _SATURDAY for each in starts)
-            periods = 365 if saturdays > len(self._day_ends) / 10 else 252
-        measures = self._day_ends, periods, (result.end - result.start) / _YEAR_S
+        days = [moment(result.curves.times[at] - 1).date() for at in self._day_ends[1:]]
+        measures = self._day_ends, _periods(days, length_s), (result.end - result.start) / _YEAR_S
         for order in result.all_orders:
             order.time = moment(order.time)
         columns = result.curves._asdict()
@@ -101,6 +97,17 @@ class BarRecorder(Recorder):
                 f"Warning: {guessed:,} of the entries filled within a bar that also has the price "
                 "of their exit. The bar does not say which came first, so their profit is a guess. "
                 "Use shorter bars or wider exits."
+            )
+        if guessed := self._market.guessed_cancels:
+            warnings.append(
+                f"Warning: {guessed:,} of the orders were canceled within a bar that has their "
+                "price. The bar does not say whether they had traded by then, so the profit is a "
+                "guess. Use shorter bars."
+            )
+        if unsent := self._market.unsent_orders:
+            warnings.append(
+                f"{unsent:,} of the Day orders have expired on a date on which only other "
+                'instruments have bars. To keep such orders, add time_in_force="gtc".'
             )
         for symbol, book in self._market.books.items():
             if book.thin_bars:
@@ -151,6 +158,16 @@ class BarRecorder(Recorder):
         self._times.append(self._floor.now_ns)
         self._profits.append(profit)
         self._held.append(held / len(self._accounts))
+
+
+def _periods(days: Sequence[date], length_s: int) -> float:
+    """How many of such trading days a year has."""
+    if length_s > DAY_S:
+        return _YEAR_S / length_s
+    gaps = [(after - before).days for before, after in pairwise(days)]
+    if len(gaps) > 1 and median_low(gaps) > 1:
+        return _YEAR_S / DAY_S / fmean(gaps)
+    return 365 if sum(each.weekday() == _SATURDAY for each in days) > len(days) / 10 else 252
 
 
 def performance_of(

@@ -163,8 +163,10 @@ def _ticket(first: Enter, body: Json, options: Mapping[str, Any]) -> Ticket:
     notional = round(float(body.get("notional", 0)) * UNIT)
     if "notional" in body and not 0 < notional <= _NOTIONAL_MAX:
         raise ValueError(f"notional is {body['notional']}: give an amount above 0, up to 1e11")
-    if notional and (first.quantity or exits):
-        raise ValueError("notional needs None as the quantity, and no take_profit or stop_loss")
+    if notional and first.quantity:
+        raise ValueError("notional needs None as the quantity")
+    if notional and exits:
+        raise ValueError("take_profit and stop_loss need a number of shares instead of notional")
     reduces = bool(body.get("reduceOnly"))
     if reduces and (first.order_type != MARKET or first.terms or exits or notional):
         raise ValueError('reduce_only needs a quantity and the price "market", and no other terms')

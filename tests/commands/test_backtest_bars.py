@@ -111,6 +111,11 @@ DOWN, UP = (70, 72, 69, 71), (130, 132, 129, 131)
             [FLAT, UP, (130, 130, 100, 100)],
             [(4, -10, 117.9)],
         ),
+        (sell(10, "market", trail_percent=5), [DOWN], [(2, -10, 70)]),
+        (buy(10, "market", trail_amount=5), [UP], [(2, 10, 130)]),
+        (sell(10, "market", trail_percent=10), [(130, 130, 100, 100)], [(2, -10, 117)]),
+        (sell(10, "market", trail_amount=5), [(97, 98, 90, 91)], [(2, -10, 95)]),
+        (sell(10, "market", trail_amount=5), [(97, 98, 96, 97)], []),
         (buy(10, "market", time_in_force="at_the_open"), [UP], [(2, 10, 130)]),
         (buy(10, 99, time_in_force="at_the_open"), [DOWN], [(2, 10, 70)]),
         (buy(10, "market", time_in_force="at_the_close"), [UP], [(2, 10, 131)]),
@@ -266,6 +271,7 @@ def test_day_orders_do_not_pile_up_before_the_first_bar_of_an_instrument():
     bars = [series(*[FLAT] * 6, symbol="OLD"), series(FLAT, first=6)]
     result = backtest(Script(*[buy(10, "market")] * 5), Settings(bars=bars))
     assert result.holdings[1].position == 10
+    assert "4 of the Day orders have expired" in result.notes[-1]
 
 
 def test_bars_before_the_start_are_the_history():
@@ -359,6 +365,30 @@ def test_the_result_counts_the_exits_that_the_path_has_guessed(stop_loss, warns)
     entry = buy(10, "market", stop_price=102, stop_loss=stop_loss, **GTC)
     result = backtest(Script(entry), Settings(bars=series(FLAT, (100, 110, 99, 109))))
     assert ("1 of the entries" in result.notes[-1]) == warns
+
+
+@pytest.mark.parametrize(("high", "warns"), [(104, True), (101.9, False)])
+@pytest.mark.parametrize("other", [sell(10, 102), buy(10, "market", stop_price=102)])
+def test_the_result_counts_the_cancels_that_the_path_has_let_through(high, warns, other):
+    class OneOfTwo(Script):
+        def on_fill(self, order, fill):
+            self.cancel_all()
+
+    strategy = OneOfTwo(lambda my: (my.buy("XYZ", 10, 99), other(my)))
+    result = backtest(strategy, Settings(bars=series(FLAT, (100, high, 98.5, 101))))
+    assert len(result.fills) == 1
+    assert ("1 of the orders were canceled within" in result.notes[-1]) == warns
+
+
+@pytest.mark.parametrize("days", [3, 7, 14])
+def test_the_sharpe_ratio_follows_the_distance_of_the_bars(days, tmp_path):
+    closes = [100, 104, 101, 108, 110]
+    rows = (f"{date(2021, 3, 1) + timedelta(days * n)}{f',{x}' * 4}" for n, x in enumerate(closes))
+    (path := tmp_path / "X.csv").write_text("\n".join(["Date,Open,High,Low,Close", *rows]))
+    result = backtest(Script(), Settings(bars=path))
+    expected = performance_of([100, *closes], range(6), 365.25 / days, 1)
+    assert result.buy_and_hold.sharpe == pytest.approx(expected.sharpe)
+    assert any(f"{days} days" in each for each in result.notes)
 
 
 @pytest.mark.parametrize("gap", [DOWN, UP, FLAT])
