@@ -119,7 +119,7 @@ def test_a_payment_warns_and_its_reversal_gives_the_paper_account_back(command):
     for _ in range(2):
         site.do(*command)
     for booking in [x.number for x in site.state.bookings.reversible.values() if x.account == ANN]:
-        assert not (warns() or site.facts()["is_paper"])
+        assert (warns(), site.facts()["is_paper"]) == (False, False)
         assert site.act("ann", Kind.REVERSE_BOOKING, booking, True).outcome == "carried out"
     site.own(Kind.RESET_OWN_ACCOUNT, 1)
     assert (site.held(), len(site.facts()["resets_ns"])) == ((CASH, 0, 0), 1)
