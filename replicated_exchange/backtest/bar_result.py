@@ -18,6 +18,8 @@ from replicated_exchange.backtest.positions import Worth
 from replicated_exchange.backtest.result import Curves, Performance, Recorder, Result
 from replicated_exchange.backtest.views import Timeline, clock
 from replicated_exchange.bars.series import DAY_S
+from replicated_exchange.oms.calendar import Calendar
+from replicated_exchange.oms.settlement_dates import as_date
 
 INVENTED: Final = (
     "The path within each bar is invented: it runs straight from the open through both extremes "
@@ -62,7 +64,8 @@ class BarRecorder(Recorder):
         times = [moment(each) for each in result.curves.times]
         equities = [(self._cash + each) / UNIT for each in self._profits]
         held = [cash * each for each in self._held]
-        days = [moment(result.curves.times[at] - 1).date() for at in self._day_ends[1:]]
+        date_of, shift_ns = Calendar(timeline.zone).date_of, timeline.shift_ns
+        days = [as_date(date_of(self._times[at] - shift_ns - 1)) for at in self._day_ends[1:]]
         measures = self._day_ends, _periods(days, length_s), (result.end - result.start) / _YEAR_S
         for order in result.all_orders:
             order.time = moment(order.time)

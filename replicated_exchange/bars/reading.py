@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from datetime import datetime, tzinfo
+from datetime import tzinfo
 from itertools import combinations, pairwise
 from os import PathLike, fsdecode
 from pathlib import Path
@@ -23,6 +23,8 @@ from replicated_exchange.bars.symbols import (
 )
 from replicated_exchange.bars.tables import FileTable, FrameTable, Table
 from replicated_exchange.bars.times import times_of
+from replicated_exchange.oms.calendar import Calendar
+from replicated_exchange.oms.settlement_dates import as_date
 
 
 class Frame(Protocol):
@@ -98,7 +100,7 @@ def _check_long_bars(found: Mapping[str, Series]) -> None:
         for first_ns, next_ns in pairwise(odd):
             is_near = next_ns - first_ns < _NEAR * one.length_s * 10**9
             if is_near and (first_ns in ours) != (next_ns in ours):
-                day = datetime.fromtimestamp(first_ns // 10**9, one.zone).date()
+                day = as_date(Calendar(one.zone).date_of(first_ns))
                 raise BarsError(
                     f"the bars of {one.symbol} and {other.symbol} cover several days, but have "
                     f"different times near {day}, so one would reveal the other's future: give "

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import suppress
-from datetime import UTC, datetime, time, timedelta
+from datetime import UTC, datetime, timedelta, tzinfo
 from operator import attrgetter
 from typing import Final, NamedTuple
 
@@ -66,28 +66,25 @@ class LiveBars:
 
     def _start_of(self, moment: datetime) -> datetime:
         if self._interval == "1d":
-            calendar = Calendar(self._zone)
-            return moment_of(calendar.bounds(calendar.date_of(ns_of(moment)))[0], UTC)
+            return self._moved(moment, self._zone, self._zone).astimezone(UTC)
         length_s = INTERVALS_S[self._interval]
         return datetime.fromtimestamp(moment.timestamp() // length_s * length_s, UTC)
 
     async def _read(self, start: datetime | None, end: datetime) -> list[Bar]:
         prices_of = attrgetter("open", "high", "low", "close")
-        start, end = start and self._stamp_of(start), self._stamp_of(end)
+        zone = self._zone
+        start, end = start and self._moved(start, zone, UTC), self._moved(end, zone, UTC)
         return [
-            Bar._make((self._time_of(x.time), symbol, *map(float, prices_of(x)), x.volume))
+            Bar._make((self._moved(x.time, UTC, zone), symbol, *map(float, prices_of(x)), x.volume))
             for symbol in self._symbols
             for x in await self._trader.candles(symbol, self._interval, start=start, end=end)
             if x.time < end
         ]
 
-    def _stamp_of(self, start: datetime) -> datetime:
-        """In every zone, a daily candle has midnight UTC of its date."""
+    def _moved(self, moment: datetime, zone: tzinfo, target: tzinfo) -> datetime:
+        """The moment in `target`; for daily bars the start there of the date that it has in `zone`.
+        A daily candle has midnight UTC of its date, whatever the exchange's zone is."""
         if self._interval != "1d":
-            return start
-        return datetime.combine(start.astimezone(self._zone).date(), time(), UTC)
-
-    def _time_of(self, stamp: datetime) -> datetime:
-        if self._interval != "1d":
-            return stamp.astimezone(self._zone)
-        return datetime.combine(stamp.astimezone(UTC).date(), time(), self._zone)
+            return moment.astimezone(target)
+        date = Calendar(zone).date_of(ns_of(moment))
+        return moment_of(Calendar(target).bounds(date)[0], target)
