@@ -30,7 +30,7 @@ DROP_COPY = '[[drop_copy_sessions]]\ncomp_id = "RISK1"\nsessions = ["*"]\n'
 ELSEWHERE = {
     "earlier sent FIX messages",
     "indexes of earlier FIX messages",
-    "the password of the simulated traders",
+    "the password of the simulated traders, and their place in a file of bars",
     "a common FIX gateway's cursor in each further partition",
 }
 """These need a large FIX store, the simulated traders, or partitions."""

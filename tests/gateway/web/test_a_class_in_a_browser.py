@@ -37,6 +37,8 @@ async def test_a_teacher_and_a_student_use_the_pages(tmp_path):
             order = ORDER | {"price": price, "quantity": 50}
             await site.web.ask(seller, "POST", "/v1/orders", order | {"side": "SELL_SHORT"})
             await site.web.ask(None, "POST", "/v1/orders", order, headers=login)
+        # Accounts follow the last trade a moment later, and the list with addresses is read once.
+        await site.web.verb("risk", "set-mark", "AAPL", "100.00")
         rows = page.get_by_role("table", name="Customers").locator("tbody tr")
         await expect(rows.filter(has_text="Trader 2")).to_contain_text("9,950.00")
         await page.get_by_role("button", name="Show addresses").click()

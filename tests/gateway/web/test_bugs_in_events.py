@@ -88,7 +88,7 @@ async def test_a_request_that_fails_is_counted_and_the_gateway_stays_ready(tmp_p
         ann = await lab.add_user("ann")
         await asyncio.sleep(1)
         assert (await lab.verb("status"))["internal_errors"] == []
-        bug.into(order_entry.WebOrderEntry, "send", lambda _, command, name: 99_0000 in command)
+        bug.into(order_entry.WebOrderEntry, "send", lambda _, command, *more: 99_0000 in command)
         assert (await order(lab, ann, "BUY", "99.00")).status == 503
         assert (await order(lab, ann, "BUY")).status == 201
         (row,) = (await lab.verb("status"))["internal_errors"]
