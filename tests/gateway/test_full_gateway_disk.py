@@ -17,12 +17,17 @@ from replicated_exchange.harness.local import WITH_WEB, wait_for
 from replicated_exchange.protocols.ouch50_messages import CancelOrder, EnterOrder
 
 ORDERS = 150
+WEB_ORDER = {"symbol": "AAPL", "side": "BUY", "quantity": 1, "price": 99}
 
 
 def fill(folder):
     with (folder / "of somebody else").open("ab", buffering=0) as file, suppress(OSError):
         while file.write(bytes(1 << 20)):
             pass
+
+
+def ouch_order(number):
+    return EnterOrder(number, "B", 1, "AAPL", 99_0000, "0", "Y", "P", "N", "N", "a")
 
 
 async def story(exchange, lab):
@@ -32,10 +37,8 @@ async def story(exchange, lab):
     await ouch.client.start()
     for number in range(1, ORDERS + 1):
         fix.order("1")
-        ouch.client.send(EnterOrder(number, "B", 1, "AAPL", 99_0000, "0", "Y", "P", "N", "N", "a"))
-    await lab.ask(
-        ann, "POST", "/v1/orders", {"symbol": "AAPL", "side": "BUY", "quantity": 1, "price": 99}
-    )
+        ouch.client.send(ouch_order(number))
+    await lab.ask(ann, "POST", "/v1/orders", WEB_ORDER)
     await wait_for(lambda: len(fix.messages) == len(ouch.accepted) == ORDERS, "all rest", 120)
     await fix.client.stop()
 
@@ -60,6 +63,17 @@ async def story(exchange, lab):
     assert {each.get(150) for each in again.messages} == {"4"}
     assert (await lab.ask(ann, "DELETE", "/v1/orders")).status == 200
     assert (await lab.ask(ann, "GET", "/v1/orders")).status == 200
+    # A gateway may have found the few pages that it needed, because another had just freed them.
+    for first in range(ORDERS + 1, 20 * ORDERS, ORDERS):
+        if await are_full(1):
+            break
+        fill(config.data_dir)
+        answers = len(ouch.messages) + ORDERS
+        await lab.ask(ann, "POST", "/v1/orders", WEB_ORDER)
+        for number in range(first, first + ORDERS):
+            again.refused_order()
+            ouch.client.send(ouch_order(number))
+        await wait_for(lambda n=answers: len(ouch.messages) == n, "the answers", 120)
     assert exchange.exited == []
     assert await are_full(1)
     (config.data_dir / "of somebody else").unlink()
