@@ -106,6 +106,17 @@ def test_a_test_may_bind_a_reserved_port_again() -> None:
             assert server.getsockname() == address
 
 
+def test_a_test_may_bind_only_reserved_ports_at_another_loopback_address() -> None:
+    base_port = ports.free_base_port()
+    address = ("127.0.0.2", base_port + 9001)
+    with socket.create_server(address) as server:
+        assert server.getsockname() == address
+    del ports._reserved[address[1]]  # the lock stays, so no other process takes the port
+    with pytest.raises(pytest.fail.Exception, match="name the port to free_base_port"):
+        socket.create_server(address)
+    ports._unlock([address[1]])
+
+
 @pytest.mark.embedded
 def test_a_closed_exchange_gives_back_its_ports_and_no_others(monkeypatch) -> None:
     lock, locked = ports._lock, set()  # another process could take a port that is free again

@@ -4,6 +4,7 @@ Each place has a loopback address of its own. A cut link holds its bytes until i
 """
 
 import asyncio
+import re
 from contextlib import asynccontextmanager
 
 from support.embedded import EmbeddedExchange
@@ -25,6 +26,14 @@ AT_BOTH_SITES = {
     "addresses.posttrade": '"THIS-SITE:8095"',
 }
 """Calm heartbeats, and the ports that both sites open."""
+UNNAMED_PORTS = (7009, 7109, 7209, 7310, 7311, 5302)
+"""Of the last node of a third site, of a witness that moves, and of line B without multicast."""
+
+
+def reserved_base_port(changes, more=""):
+    """Reserve the usual ports, and all that these settings name."""
+    named = re.findall(r':(\d{4})"', " ".join([*changes.values(), more]))
+    return free_base_port([*UNNAMED_PORTS, *map(int, named)])
 
 
 class EmbeddedPlace(EmbeddedExchange):
@@ -51,7 +60,8 @@ class EmbeddedPlace(EmbeddedExchange):
 
 @asynccontextmanager
 async def embedded_sites(folder, net, changes, more="", *, only_nodes=False, hosts=HOSTS):
-    configs = write_site_folders(folder, hosts, AT_BOTH_SITES | changes, free_base_port(), more)
+    keys = AT_BOTH_SITES | changes
+    configs = write_site_folders(folder, hosts, keys, reserved_base_port(keys, more), more)
     places = {name: EmbeddedPlace(name, config, net) for name, config in configs.items()}
     try:
         for place in places.values():

@@ -4,9 +4,8 @@ import asyncio
 import re
 from contextlib import asynccontextmanager
 
-from embedded_sites import AT_BOTH_SITES, HOSTS, EmbeddedNetwork, EmbeddedPlace
+from embedded_sites import AT_BOTH_SITES, HOSTS, EmbeddedNetwork, EmbeddedPlace, reserved_base_port
 
-from replicated_exchange.embedded.ports import free_base_port
 from replicated_exchange.exchange.config.file import with_learned
 from replicated_exchange.exchange.http_client import node_statuses
 from replicated_exchange.harness.local import wait_for
@@ -76,7 +75,7 @@ async def site_nodes(folder, wait_for_disk="never", changes=None, hosts=HOSTS, *
     net = EmbeddedNetwork(asyncio.get_running_loop())
     keys = {"sites.lease_s": str(LEASE_S), "sites.wait_for_disk": f'"{wait_for_disk}"'}
     keys = AT_BOTH_SITES | keys | (changes or {})
-    configs = write_site_folders(folder, hosts, keys, free_base_port(), tls=tls)
+    configs = write_site_folders(folder, hosts, keys, reserved_base_port(keys), tls=tls)
     places = [Site(name, config, net) for name, config in configs.items()]
     try:
         for place in places:
