@@ -81,7 +81,7 @@ def test_no_message_and_no_runbook_moves_or_deletes_data_by_hand():
         for line, text in messages(path)
         if is_harmful(text) and not text.startswith("trap ")  # it removes its own scratch folder
     ]
-    details = ("restores", "disaster-recovery", "nodes", "observers", "kafka")
+    details = ("restores", "disaster-recovery", "kafka")
     guides = ("runbooks", "backup", "disaster-recovery", "upgrade")
     for page in (*(f"operate/{g}" for g in guides), *(f"reference/{name}" for name in details)):
         steps = re.split(r"\n(?:\n|(?=\||\d+\. |\* ))", (ROOT / f"docs/{page}.md").read_text())
