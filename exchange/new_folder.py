@@ -30,7 +30,7 @@ from replicated_exchange.exchange.config.text import default_text
 from replicated_exchange.marketdata.settings import ITCH, LOOPBACK
 
 SYMBOLS: Final = "symbols.csv"
-_PAYMENT_LIMIT: Final = 10_000_000
+PAYMENT_LIMIT: Final = 10_000_000
 _CASH: Final = 1_000_000
 """Of each sample account."""
 _SUBSCRIBERS: Final = tuple(MarketDataSessionSection(comp_id=f"MD{n}") for n in (1, 2, 3))
@@ -107,7 +107,7 @@ def new_config(*, with_pages: bool, with_prices: bool = False) -> Config:
         market_data_sessions=_SUBSCRIBERS if with_pages else (),
         # Order dates and trading days must agree.
         fix=replace(config.fix, time_zone=config.trading_day.time_zone),
-        risk=with_us_margin(replace(config.risk, enabled=True, payment_limit=_PAYMENT_LIMIT)),
+        risk=with_us_margin(replace(config.risk, enabled=True, payment_limit=PAYMENT_LIMIT)),
         clearing=replace(config.clearing, settled_cash=with_pages),  # the ledger comes with them
         access_log=replace(config.access_log, enabled=with_pages),
         login=replace(config.login, second_factor_limits_keys=with_pages),

@@ -10,6 +10,8 @@ import click
 from replicated_exchange.cluster.identity import rules_text
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.tools import admin
+from replicated_exchange.exchange.commands import payments
+from replicated_exchange.exchange.commands.cluster.upgrade_advice import advice, make_offers
 from replicated_exchange.exchange.commands.nodes import operator_name, reason
 from replicated_exchange.exchange.commands.options import (
     Failed,
@@ -23,11 +25,12 @@ from replicated_exchange.exchange.commands.partition_turns import home_last
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.config.process_table import NODE, Process
 from replicated_exchange.exchange.config.settings import has_https
-from replicated_exchange.exchange.http_client import build_of
+from replicated_exchange.exchange.http_client import build_of, leader_of
 from replicated_exchange.exchange.nodes import Nodes
 from replicated_exchange.exchange.output import Table, joined, report, warn
 from replicated_exchange.exchange.pairs import absent_among
 from replicated_exchange.exchange.roll.steps import active_rules, statuses_of
+from replicated_exchange.oms.version import RULES_VERSION
 
 _FINISH_S: Final = 10.0
 _POLL_S: Final = 0.05
@@ -45,6 +48,9 @@ def upgrade(config: Config, finish: bool, yes: bool) -> None:
     old ones, and every process can be rolled back. --finish makes the new rules active while
     trading continues. It is refused unless all voters and observers, and all other processes that
     answer, know them.
+
+    --finish then lists the protections of a new exchange that this one lacks. On a terminal and
+    without --yes, it offers to set those that are not in exchange.toml. You can repeat it.
     """
     if finish and config.partitions and named_partition() is not None:
         raise click.UsageError("--finish switches all partitions: leave out --partition")
@@ -61,17 +67,41 @@ def upgrade(config: Config, finish: bool, yes: bool) -> None:
     if finish and active and newest > active:
         if unknown := [row["process"] for row in rows if not row["newest_rules"]]:
             warn(f"the program of {joined(unknown)} is unknown: it must know rules {newest}, too")
+        for sentence in _differing_sites(config):
+            warn(f"{sentence}. The switch writes the leader's values into the log")
         question = f"Switch from rules {active} to rules {newest}? A rollback is then impossible."
         confirm(yes, question, f"the exchange stays under rules {active}")
         for each in (each for each, rules, _ in surveys if rules != newest):
             active = system.run(_finish(each, newest))
     facts = {"active_rules": active, "newest_rules": newest or None, "obstacles": obstacles}
     facts |= {"finished": active != was, "processes": rows}
+    verdict = _verdict(active, newest, obstacles)
+    if not finish:
+        report(facts, Table("programs", map(_shown, rows)), verdict)
+        return
     if active != was:
-        report(facts, f"the upgrade is finished: the exchange runs under rules {active}")
-    else:
-        table = [] if finish else [Table("programs", map(_shown, rows))]
-        report(facts, *table, _verdict(active, newest, obstacles))
+        verdict = f"the upgrade is finished: the exchange runs under rules {active}"
+    missing = _protections(config, may_offer=not yes) if active == RULES_VERSION else []
+    report(facts | {"advice": missing}, verdict, *(f"to do: {each}" for each in missing))
+
+
+def _differing_sites(config: Config) -> list[str]:
+    """Until the settings of the sites are in the log, each node follows its own file."""
+    statuses = statuses_of(config)
+    status = statuses.get(leader_of(statuses) or 0, {})
+    if status.get("site_settings", {}).get("in_log", True):
+        return []
+    return [each.partition(". ")[0] for each in status["files_that_differ"]]
+
+
+def _protections(config: Config, *, may_offer: bool) -> list[str]:
+    """The rules have switched, so a leader that is lost now must not fail the command."""
+    try:
+        if may_offer and payments.is_terminal():
+            make_offers(config)
+        return advice(config)
+    except (admin.Unreachable, admin.NoQuorum) as error:
+        return [f"repeat this command, which could not check the settings: {error}"]
 
 
 def _survey(config: Config) -> tuple[int | None, list[Row]]:
