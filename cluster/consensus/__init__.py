@@ -1,1 +1,1 @@
-"""One log on all members. Start with member.py; cluster/README.md lists the other files."""
+"""One log on all members. Start with member.py."""

@@ -1,1 +1,1 @@
-"""Finds orders and trades for operators: see README.md."""
+"""Finds orders and trades for operators, in the log or in the store."""

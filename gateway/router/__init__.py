@@ -1,1 +1,1 @@
-"""The router: a FIX initiator at other venues. See README.md."""
+"""The router: a FIX initiator at other venues."""

@@ -1,6 +1,6 @@
 """Read the steps of a page of the manual, and compare output with what the page shows.
 
-guides/README.md describes the conventions."""
+docs/internals/testing.md, "Guides", describes the conventions."""
 
 from __future__ import annotations
 

@@ -106,7 +106,7 @@ run "role" {
       [other]
       key = "symbols.csv"
     END
-    files         = { for name in ["kyc", "provider", "postgres", "kafka", "mail", "symbols.csv"] : name => "README.md" }
+    files         = { for name in ["kyc", "provider", "postgres", "kafka", "mail", "symbols.csv"] : name => "variables.tf" }
   }
 }
 

@@ -1,1 +1,1 @@
-"""A FIX session that survives its machine: see README.md."""
+"""A FIX session that survives its machine (docs/internals/spares.md)."""
