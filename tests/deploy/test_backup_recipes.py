@@ -62,7 +62,7 @@ def test_the_recipe_for_containers_resets_and_restores_each_of_them(services):
 
 
 def test_the_recipe_for_kubernetes_makes_a_part_in_each_pod_with_data():
-    recipe = section("reference/kubernetes.md", "Back up and restore")
+    recipe = section("operate/kubernetes.md", "Back up and restore on Kubernetes")
     pods = re.search(r"for pod in (.*?); do", recipe)[1].replace("{1,2}", "1").split()
     wanted = {f"{name.removesuffix('-1')}-1" for name in WITH_DATA if not name.startswith("node-")}
     assert set(pods) == wanted
@@ -75,7 +75,7 @@ def test_both_recipes_name_the_folders_that_commands_write():
     assert "short-codes" in others
     for name in others:
         assert name.replace("-", " ") in section(
-            "reference/kubernetes.md", "Back up and restore"
+            "operate/kubernetes.md", "Back up and restore on Kubernetes"
         ).replace("-", " ")
         if not name.startswith("gateway-"):  # the containers have no drop copy
             assert f"--process {name}" in section("operate/docker-compose.md", "Restore a backup")
