@@ -390,7 +390,7 @@ def test_an_export_says_so_if_the_store_starts_late(config):
 
 
 def test_execution_quality_of_a_worked_example(config):
-    """The example of docs/reference/exports.md."""
+    """The example of docs/records/reports.md."""
     StoredLog(
         location_of(config),
         *("CLIENT1 buy 100 AAPL at 99.90 as BID gtc", "CLIENT2 sell 100 AAPL at 100.10 as ASK gtc"),

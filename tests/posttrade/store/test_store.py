@@ -486,7 +486,7 @@ def test_the_queries_of_the_manual_run(new_store):
     counted = (Kind.END_DAY,), operator_command("accounts: ACC1 house 50000.00"), OPENING[1]
     orders = order("first"), order("s", SELL, 40), (Kind.END_DAY,), OPENING[1]
     location = write(new_store(), story(*counted, *orders, order("b"), order("t", SELL, 5)))
-    page = (Path(__file__).parents[3] / "docs/reference/store.md").read_text()
+    page = (Path(__file__).parents[3] / "docs/records/store.md").read_text()
     examples = re.findall(r"```sql\n(SELECT.*?);\n```\n\n((?:    .*?\n)+)", page, re.DOTALL)
     assert len(examples) >= 5
     for sql, shown in examples:
@@ -500,7 +500,7 @@ def text_of(value):
 
 
 def test_the_manual_names_every_table_and_column():
-    page = (Path(__file__).parents[3] / "docs/reference/store.md").read_text()
+    page = (Path(__file__).parents[3] / "docs/records/store.md").read_text()
     words = set(re.findall(r"`(\w+)`", page))
     assert {name for table in schema.TABLES for name in (table.name, *table.columns)} <= words
 

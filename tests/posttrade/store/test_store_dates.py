@@ -1,5 +1,5 @@
 """The days of the store and the ledger of an exchange that gets its zone later
-(docs/reference/store.md)."""
+(docs/records/store.md)."""
 
 from __future__ import annotations
 

@@ -217,7 +217,7 @@ def test_seven_years(new_database, in_sqlite, tmp_path):
         with timed(f"report all {question}"):
             rows = log.answer(question, selection=Selection())[1:]
         assert rows == plain.answer(question, selection=Selection())[1:]
-    examples = re.findall(r"```sql\n(.*?);", (ROOT / "docs/reference/store.md").read_text(), re.S)
+    examples = re.findall(r"```sql\n(.*?);", (ROOT / "docs/records/store.md").read_text(), re.S)
     with timed("the examples of the manual"), read_store(location) as store:
         assert any([list(store.rows(example)) for example in examples])  # noqa: C419
 
