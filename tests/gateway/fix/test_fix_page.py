@@ -1,4 +1,4 @@
-"""The pages about FIX show pieces of stories, and name only stories and settings that exist."""
+"""The page about FIX shows pieces of stories, and names only stories and settings that exist."""
 
 from __future__ import annotations
 
@@ -10,19 +10,23 @@ import pytest
 from support.stories import read_stories
 
 from replicated_exchange.exchange.config.members import DropCopySessionSection
-from replicated_exchange.exchange.config.sections import Addresses, Fix
+from replicated_exchange.exchange.config.sections import Addresses, Fix, MarketData
 from replicated_exchange.exchange.config.trading_day import TradingDaySection
 from replicated_exchange.gateway.fix.session_layer.settings import FixSessionSettings
 
 ROOT = Path(__file__).parents[3]
 STORIES = {story.name: story for story in read_stories("gateway/fix")}
-PAGE = "".join(
-    (ROOT / "docs" / part / "fix.md").read_text(encoding="utf-8")
-    for part in ("connect", "reference")
-)
+PAGE = (ROOT / "docs/connect/fix.md").read_text(encoding="utf-8")
 EXAMPLES = re.findall(r"<!-- (\w+) -->\n```\n(.*?)```", PAGE, re.DOTALL)
-assert EXAMPLES, "the pages mark each example with the name of its story"
-SECTIONS = (Addresses, Fix, TradingDaySection, FixSessionSettings, DropCopySessionSection)
+assert EXAMPLES, "the page marks each example with the name of its story"
+SECTIONS = (
+    Addresses,
+    Fix,
+    MarketData,
+    TradingDaySection,
+    FixSessionSettings,
+    DropCopySessionSection,
+)
 
 
 @pytest.mark.parametrize(("name", "example"), EXAMPLES, ids=[name for name, _ in EXAMPLES])

@@ -245,9 +245,8 @@ def test_topics_that_would_lose_records_are_refused(bus, topic, config, text):
 
 
 def test_the_consumer_of_the_manual_refuses_a_mistyped_topic(bus):
-    page = (ROOT / "docs/reference/kafka.md").read_text()
-    program = page.partition("```python\n")[2].partition("```")[0]
-    line = [sys.executable, "-c", program, bus.server.address, f"{bus.prefix}.trade"]
+    program = ROOT / "examples/kafka_volume.py"
+    line = [sys.executable, program, bus.server.address, f"{bus.prefix}.trade"]
     ended = subprocess.run(line, capture_output=True, text=True, check=False, timeout=scaled(60))
     assert ended.returncode == 1
     assert f"there is no topic {bus.prefix}.trade:" in ended.stderr

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 import subprocess
 import sys
 from collections import Counter
@@ -16,9 +15,7 @@ from replicated_exchange.oms.events.table import decode
 
 
 def output_of_the_example(*arguments):
-    page = (ROOT / "docs/reference/kafka.md").read_text()
-    (program,) = re.findall(r"^```python\n(.*?)^```", page, re.DOTALL | re.MULTILINE)
-    line = [sys.executable, "-c", program, *arguments]
+    line = [sys.executable, ROOT / "examples/kafka_volume.py", *arguments]
     return subprocess.run(line, stdout=subprocess.PIPE, check=True, timeout=scaled(60)).stdout
 
 

@@ -169,7 +169,7 @@ async def test_mail_needs_starttls_and_the_login_and_keeps_user_text_out_of_head
 async def test_the_receiver_of_the_manual_verifies_and_prints_each_notification_once(
     monkeypatch, capsys
 ):
-    page = (Path(__file__).parents[3] / "docs/reference/notifications.md").read_text()
+    page = (Path(__file__).parents[3] / "docs/connect/notifications.md").read_text()
     program = page.split("```python\n")[1].partition("```")[0]
     servers, port = [], free_port()
     monkeypatch.setenv("WEBHOOK_SECRET", "whsec_AAAA")
@@ -184,4 +184,4 @@ async def test_the_receiver_of_the_manual_verifies_and_prints_each_notification_
             url, serving = f"http://127.0.0.1:{port}", asyncio.to_thread(server.handle_request)
             outcome, _ = await asyncio.gather(post(url, url), serving)
             assert outcome.result is Result.SENT
-    assert capsys.readouterr().out == "Hello.\n"
+    assert capsys.readouterr().out == "listening\nHello.\n"
