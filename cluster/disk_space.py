@@ -2,7 +2,7 @@
 
 Each node measures its own disk and reports a shortage of room, and its end, to its peers. The
 leader puts the list of such nodes into the log whenever it differs from the replicated one, so all
-nodes refuse the same commands, and a new leader continues from there. docs/reference/capacity.md
+nodes refuse the same commands, and a new leader continues from there. docs/operate/capacity.md
 gives the reasons.
 """
 

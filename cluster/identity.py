@@ -283,7 +283,7 @@ def check_identity(known: Identity, configured: Identity, where: object) -> str 
             f"names nodes {listed(configured.members)} (addresses.node_raft). Nothing was changed. "
             "The file must keep the nodes with which the exchange started, because two different "
             "majorities could lose orders. Change the nodes with `exchange cluster nodes` "
-            "(docs/reference/nodes.md)"
+            "(docs/operate/upgrade.md)"
         )
     return None
 

@@ -1,7 +1,8 @@
 """Builds the manual as a site with search: `make docs`.
 
 The pages are written for a git host. A site has no source files, so the generator gets a copy in
-which links to them are plain text. The navigation is that of the index, docs/README.md.
+which links to them are plain text. The navigation is that of the index, docs/README.md. The address
+of each page in moved_pages.toml redirects to its new place.
 """
 
 from __future__ import annotations
@@ -12,6 +13,7 @@ import re
 import shutil
 import subprocess
 import sys
+import tomllib
 from pathlib import Path
 from typing import Any, Final
 
@@ -21,6 +23,13 @@ _CODE_OR_LINK: Final = re.compile(
     re.DOTALL | re.MULTILINE,
 )
 _HEADING_OR_ENTRY: Final = re.compile(r"^(##+) (.+)|^\* \[([^]]+)\]\(([^)#]+)\)", re.MULTILINE)
+_REDIRECT: Final = """<!doctype html>
+<html lang="en"><head><meta charset="utf-8"><title>This page has moved</title>
+<link rel="canonical" href="{page}">
+<script>location.replace("{page}" + (location.hash || "{anchor}"))</script>
+<meta http-equiv="refresh" content="0; url={page}{anchor}">
+</head><body><a href="{page}{anchor}">This page has moved.</a></body></html>
+"""
 _WHOLE_NAMES_IN_TABLES: Final = ".md-typeset td code { word-break: normal; }"
 _SETTINGS: Final = {
     "site_name": "Replicated exchange",
@@ -76,6 +85,21 @@ def navigation(index: str) -> list[Any]:
     return levels[0]
 
 
+def moved_pages(root: Path) -> dict[str, str]:
+    """The new place of each page that is gone, as paths from docs/ with an optional anchor."""
+    return tomllib.loads((root / "deploy/moved_pages.toml").read_text("utf-8"))
+
+
+def write_redirects(moved: dict[str, str], site: Path) -> None:
+    """The site has the page a/b.md at a/b/index.html."""
+    for old, new in moved.items():
+        path, mark, anchor = new.partition("#")
+        folder = site / old.removesuffix(".md")
+        page = os.path.relpath(site / path.removesuffix(".md"), folder)
+        folder.mkdir(parents=True)
+        (folder / "index.html").write_text(_REDIRECT.format(page=f"{page}/", anchor=mark + anchor))
+
+
 def build(root: Path, folder: Path) -> int:
     """Write the site into `folder`/site. Returns the generator's exit code."""
     pages = folder / "pages"
@@ -88,7 +112,10 @@ def build(root: Path, folder: Path) -> int:
     settings = _SETTINGS | {"nav": navigation((pages / "README.md").read_text("utf-8"))}
     (folder / "mkdocs.yml").write_text(json.dumps(settings))  # JSON is YAML
     command = [sys.executable, "-m", "zensical", "build", "--strict"]
-    return subprocess.run(command, cwd=folder, check=False).returncode
+    if code := subprocess.run(command, cwd=folder, check=False).returncode:
+        return code
+    write_redirects(moved_pages(root), folder / "site")
+    return 0
 
 
 if __name__ == "__main__":

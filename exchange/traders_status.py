@@ -1,5 +1,5 @@
 """What `exchange up` and `exchange status` know about the simulated traders
-(docs/reference/traders.md)."""
+(docs/use/simulated-market.md)."""
 
 from __future__ import annotations
 

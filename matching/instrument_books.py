@@ -3,7 +3,7 @@
 If only plain orders rest, the owner uses the OrderBook directly. This module handles all other
 cases, including icebergs and self-trade prevention. Hidden orders rest in an OrderPool.
 Minimum-quantity orders have their own pool. Their number must be small, because each incoming order
-that is too small for them has to skip them. See docs/reference/trading-rules.md.
+that is too small for them has to skip them. See docs/rules/orders.md.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The roles of the operations page that may read a command or a field (docs/reference/roles.md)."""
+"""The roles of the operations page that may read a command or a field (docs/operate/users.md)."""
 
 from __future__ import annotations
 

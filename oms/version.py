@@ -12,7 +12,7 @@ OLDEST_RULES_VERSION: Final = 3
 """Entries of this and all later versions are applied as by the release that wrote them."""
 SHARED_RULES_VERSION: Final = 5
 """The oldest version under which this program runs in one cluster with an earlier release, until
-`exchange cluster upgrade --finish`. docs/reference/upgrades.md says what a release must keep for
+`exchange cluster upgrade --finish`. docs/operate/upgrade.md says what a release must keep for
 that."""
 USERS_MAX: Final = 2_000_000
 

@@ -1,1 +1,1 @@
-"""Everything that follows a trade: readers of the numbered events (docs/reference/posttrade.md)."""
+"""Everything that follows a trade: readers of the numbered events (docs/records/store.md)."""

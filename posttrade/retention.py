@@ -1,5 +1,5 @@
 """Removes old days from the store and the ledger, in small transactions. See
-docs/reference/store.md.
+docs/records/store.md.
 
 The first transaction moves the store's first event, so that readers no longer count on those days.
 The others delete what lies before it. A later removal therefore finishes an interrupted one, and

@@ -3,16 +3,19 @@
 from __future__ import annotations
 
 import re
+import subprocess
 from dataclasses import fields
 
 import pytest
-from support.markdown import PAGES, ROOT, anchors, prose
+from support.markdown import PAGES, ROOT, anchors, headings, prose
 
 from replicated_exchange.exchange.config.file import TABLES
 
 INTERFACES = ("fix.md", "market-data.md", "ouch.md", "rest.md")
 _CODE = re.compile(r"`[^`\n]+`")
 _LINK = re.compile(r"\]\(([^)\s]+)\)")
+_CITATION = re.compile(r'docs/(\w+/[\w-]+\.md)(?:#([\w-]+)|, "?([A-Z].{0,80}))?')
+_LINE_BREAK = re.compile(r'"\n\s*f?"|\n\s*(?:#|\*|//)? *')
 
 
 @pytest.mark.slow
@@ -29,7 +32,45 @@ def test_links_lead_somewhere(page):
 
 @pytest.mark.parametrize("name", INTERFACES)
 def test_settings_exist(name):
-    named = re.findall(r"`(\w+)\.(\w+)`", prose(ROOT / "docs/reference" / name))
+    named = re.findall(r"`(\w+)\.(\w+)`", prose(ROOT / "docs/connect" / name))
     assert named
     for table, setting in named:
         assert setting in {field.name for field in fields(TABLES[table])}, f"{table}.{setting}"
+
+
+def broken_citations(source):
+    """A source names a page as docs/a/b.md, with `#anchor` or with a comma and a heading."""
+    text = _LINE_BREAK.sub(lambda found: "" if found[0][0] == '"' else " ", source)
+    for path, anchor, title in _CITATION.findall(text):
+        page = ROOT / "docs" / path
+        if not (
+            page.exists()
+            and (not anchor or anchor in anchors(page))
+            and (not title or title.startswith(tuple(headings(page))))
+        ):
+            yield f"{path} {anchor}{title}".strip()
+
+
+@pytest.mark.slow
+def test_messages_alerts_and_comments_cite_pages_and_headings_that_exist():
+    search = ["git", "grep", "-lE", r"docs/\w+/[a-z-]+\.md", "--", ":!*.md", ":!tests"]
+    names = subprocess.check_output(search, cwd=ROOT, text=True).split()
+    found = {name: [*broken_citations((ROOT / name).read_text())] for name in names}
+    assert "deploy/monitoring/exchange-rules.yml" in found
+    assert {name: broken for name, broken in found.items() if broken} == {}
+
+
+@pytest.mark.parametrize(
+    ("source", "is_broken"),
+    [
+        ("see docs/start/install.md, and then", False),
+        ('"(docs/start/install.md, In a "\n    f"checkout): {path}"', False),
+        ('# docs/start/install.md, "In a\n# checkout".', False),
+        ("docs/start/install.md#extras", False),
+        ("docs/start/gone.md", True),
+        ("docs/start/install.md#gone", True),
+        ("docs/start/install.md, Gone", True),
+    ],
+)
+def test_a_broken_citation_is_found(source, is_broken):
+    assert bool([*broken_citations(source)]) == is_broken

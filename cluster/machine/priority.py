@@ -1,4 +1,4 @@
-"""Shares the processors between trading and the work beside it. docs/reference/tuning.md has the
+"""Shares the processors between trading and the work beside it. docs/operate/capacity.md has the
 rules. Each call acts on the calling thread, and on the threads that it starts afterwards."""
 
 from __future__ import annotations

@@ -68,7 +68,7 @@ class SmallFile(Generic[T]):
         except OSError as error:
             raise JournalError(f"{path}: cannot be read: {error}") from error
         damaged = JournalError(
-            f"{path}: damaged. See docs/reference/disaster-recovery.md, A lost fence"
+            f"{path}: damaged. See docs/operate/disaster-recovery.md, A lost fence"
         )
         if len(data) < _HEAD.size:
             raise damaged

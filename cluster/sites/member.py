@@ -1,4 +1,4 @@
-"""A node's part in an exchange with two sites. docs/reference/disaster-recovery.md describes the
+"""A node's part in an exchange with two sites. docs/operate/disaster-recovery.md describes the
 whole.
 
 * A voter renews its lease, and leads only while it has one (fence.py).

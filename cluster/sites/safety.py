@@ -108,5 +108,5 @@ def rival_text(site: str, epoch: int) -> str:
     """Return why no change is possible, not even by force."""
     return (
         f"site {site} has been promoted in epoch {epoch}, or is being promoted, so this site must "
-        "not take orders: see docs/reference/disaster-recovery.md, The old site returns"
+        "not take orders: see docs/operate/disaster-recovery.md, The old site returns"
     )

@@ -1,4 +1,4 @@
-# The profile `traders` of docker-compose.yml (docs/reference/traders.md).
+# The profile `traders` of docker-compose.yml (docs/use/simulated-market.md).
 
 services:
   traders:  # an operator beside the OUCH gateway: it adds the traders' accounts, and their password to that folder

@@ -32,8 +32,8 @@ FLUSH_S = 20.0
 
 @dataclass(frozen=True, slots=True)
 class ArchiveSection:
-    """The [archive](archive.md), which the post-trade process writes. With `folder` or `s3`, the
-    nodes delete nothing that is not yet archived. The nodes need this table too."""
+    """The [archive](../records/archive.md), which the post-trade process writes. With `folder` or
+    `s3`, the nodes delete nothing that is not yet archived. The nodes need this table too."""
 
     folder: Path | None = None
     """The folder of the archive, outside the data folder; "": none."""

@@ -22,8 +22,8 @@ _FOLDERS: Final = Kind(
 
 @dataclass(frozen=True, slots=True)
 class KycSection:
-    """[KYC](kyc.md), the verification of customers. `exchange config apply` applies the first two
-    keys to an existing exchange."""
+    """[KYC](../records/kyc.md), the verification of customers. `exchange config apply` applies the
+    first two keys to an existing exchange."""
 
     required: bool = False
     """Whether new accounts start as SUBMITTED, and cannot trade until they are ACTIVE."""

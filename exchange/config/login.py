@@ -77,7 +77,7 @@ _CLASS = Kind(
 
 @dataclass(frozen=True)
 class Login(LoginSettings):
-    """[Logins](login.md) to the web gateways and to the operations page."""
+    """[Logins](../operate/users.md) to the web gateways and to the operations page."""
 
     second_factor_roles: Annotated[tuple[UserRole, ...], _ANY_ROLES] = ()
     """Users with these roles must use two-factor authentication (2FA). API keys do not need it."""
@@ -90,8 +90,8 @@ class Login(LoginSettings):
     """`exchange users add` and `exchange users key` make API keys that expire after so many days;
     0: they do not expire."""
     passkeys: bool = False
-    """true: users can add [passkeys](login.md#passkeys), which log them in and count as a second
-    factor. They work at a page's `public_url`, or without one at localhost."""
+    """true: users can add [passkeys](../operate/users.md#passkeys), which log them in and count as
+    a second factor. They work at a page's `public_url`, or without one at localhost."""
     authenticator_name: Annotated[str, _APP_NAME] = "Exchange"
     """The name of this exchange in authenticator apps, and for passkeys."""
     provider_issuer: Annotated[str, _ISSUER] = ""
@@ -107,7 +107,8 @@ class Login(LoginSettings):
 
 @dataclass(frozen=True)
 class RateClassSection(RateClass):
-    """A [class of users](login.md#rate-limits) with a limit of its own at the web gateways."""
+    """A [class of users](../operate/users.md#rate-limits) with a limit of its own at the web
+    gateways."""
 
     name: Annotated[str, _CLASS] = ""
     """The name for `exchange users class`."""

@@ -105,7 +105,7 @@ class DropCopySessionSection(FixClientSettings):
     """FIX sessions and OUCH users whose reports it reads; ["*"] means those of all firms. A new
     session needs this key or `firms` (see fix.explicit_drop_copies). "web-ACC1" adds the orders of
     an account's web users, and "web-*" those of all accounts in this file. With
-    [sign-up](signup.md), "web-*" also has those of every other account."""
+    [sign-up](../use/signup.md), "web-*" also has those of every other account."""
     firms: Annotated[tuple[str, ...], NAMES] = ()
     """Firms whose reports it reads: all sessions of their accounts, the web's included. With
     `firms`, an empty `sessions` adds nothing. It has no account that a sign-up has opened."""

@@ -132,12 +132,12 @@ _ROUND_LOTS: Final = Kind(
 
 @dataclass(frozen=True, slots=True)
 class RoutingSection:
-    """[Routing](routing.md) to the venues of [[venues]]. `exchange config apply --changes` applies
-    both tables to an existing exchange."""
+    """[Routing](../rules/routing.md) to the venues of [[venues]]. `exchange config apply --changes`
+    applies both tables to an existing exchange."""
 
     protection: bool = False
     """true: no order trades here at a worse price than the best round lot of a venue, unless it is
-    an intermarket sweep. See [order protection](order-protection.md)."""
+    an intermarket sweep. See [order protection](../rules/routing.md#order-protection)."""
     round_lot: Annotated[int, Meta(ge=0, le=LARGEST_ROUND_LOT, examples=[100])] = 0
     """The fewest shares at one price of a venue that are protected, but at least the instrument's
     `lot_size`; 0: not chosen, which counts as 1."""

@@ -112,7 +112,7 @@ class Addresses:
     """The operations page; [] starts none. `exchange users add NAME --role operator` adds its
     users."""
     router_http: Address | None = None
-    """HTTP of the [router](routing.md), for operators; "": that process does not run."""
+    """HTTP of the [router](../rules/routing.md), for operators; "": that process does not run."""
     relay: Annotated[tuple[Address, ...], keys.GATEWAYS_OR_NONE] = ()
     """HTTP of each relay of a [partition](../operate/partitions.md), for operators."""
     posttrade: Address | None = None
@@ -126,8 +126,8 @@ class Addresses:
     posttrade_spare_web: Address | None = None
     """Where that spare answers web gateways while it serves."""
     witness: Address | None = None
-    """The witness for [disaster recovery](disaster-recovery.md); "": there is none. This is the
-    initial value; `exchange site set` changes it."""
+    """The witness for [disaster recovery](../operate/disaster-recovery.md); "": there is none. This
+    is the initial value; `exchange site set` changes it."""
     witness_http: Address | None = None
     """HTTP of the witness, for operators."""
     line_a: Annotated[Address, keys.GROUP] = feed.LINE_A
@@ -262,17 +262,18 @@ class Web(WebSettings):
     """REST, WebSocket and the page."""
 
     app_name: Annotated[str, keys.LABEL] = ""
-    """The name under which people [install the trading page](trading-page.md#the-installed-app) on
+    """The name under which people [install the trading page](../use/pages.md#on-a-phone) on
     a phone; "": the page is not offered as an app."""
     public_url: Annotated[str, keys.PUBLIC_URL] = ""
     """The address at which people open the trading page, such as that of a
     [proxy](../operate/security.md). The gateways accept its host and origin, and single sign-on and
     mail link to it. With https://, login cookies are marked Secure."""
     removed_gateways: Annotated[tuple[int, ...], keys.GATEWAY_NUMBERS] = ()
-    """Numbers of the gateways of `addresses.web` that [no longer run](../operate/web-gateways.md).
-    Their addresses stay in the list, so that the later ones keep their numbers."""
+    """Numbers of the gateways of `addresses.web` that [no longer
+    run](../operate/capacity.md#add-and-remove-web-gateways). Their addresses stay in the list, so
+    that the later ones keep their numbers."""
     optional_gateways: Annotated[tuple[int, ...], keys.GATEWAY_NUMBERS] = ()
-    """Numbers of the gateways that [an autoscaler](../operate/web-gateways.md#scale-with-the-load)
+    """Numbers of the gateways that [an autoscaler](../operate/capacity.md#scale-with-the-load)
     starts and stops. Their absence is no fault."""
     gateway_id: Annotated[str, Text(16, "web")] = "web"
     """Name under which the gateways connect to the nodes, followed by the number of each: web-1."""
@@ -302,7 +303,7 @@ class Operations:
 
 @dataclass(frozen=True, slots=True)
 class PostTrade:
-    """The [post-trade process](posttrade.md)."""
+    """The [post-trade process](../records/store.md#the-post-trade-process)."""
 
     client_id: Annotated[str, Text(20, "posttrade")] = "posttrade"
     """Name under which the process connects to the nodes."""
@@ -310,7 +311,7 @@ class PostTrade:
 
 @dataclass(frozen=True, slots=True)
 class Store:
-    """The [reporting store](store.md), which the post-trade process writes."""
+    """The [reporting store](../records/store.md), which the post-trade process writes."""
 
     enabled: bool = True
     """false: the post-trade process writes no store, and there are no reports."""
@@ -329,7 +330,8 @@ class Store:
 
 @dataclass(frozen=True, slots=True)
 class History:
-    """[Historical market data](historical-data.md), which the post-trade process records."""
+    """[Historical market data](../connect/market-data.md#download-historical-data), which the
+    post-trade process records."""
 
     enabled: bool = True
     """false: the post-trade process neither records nor serves historical data."""
@@ -342,8 +344,8 @@ class History:
 
 @dataclass(frozen=True, slots=True)
 class Surveillance:
-    """[Alerts](surveillance.md) about market abuse and money laundering. The parameters of the
-    rules are in the log: `exchange compliance alerts set` changes them."""
+    """[Alerts](../records/surveillance.md) about market abuse and money laundering. The parameters
+    of the rules are in the log: `exchange compliance alerts set` changes them."""
 
     enabled: bool = False
     """true: the post-trade process looks for the patterns. `exchange init` writes true."""
@@ -351,7 +353,7 @@ class Surveillance:
 
 @dataclass(frozen=True, slots=True)
 class Audit:
-    """[Proofs](proofs.md) of events."""
+    """[Proofs](../records/archive.md#proofs) of events."""
 
     checkpoint_s: Annotated[int, Meta(ge=0, le=3_600)] = 60
     """How often each node signs a checkpoint over its new events; 0: the nodes sign nothing,

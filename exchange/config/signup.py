@@ -43,10 +43,10 @@ _Amount = Annotated[int | Decimal, AMOUNT]
 
 @dataclass(frozen=True)
 class SignupSection(SignupSettings):
-    """[Sign-up](signup.md) of customers, and the template of their accounts. `exchange config
-    apply` gives an existing exchange `mode` and the keys from `max_accounts` to `breach_action`.
-    The others, and a change from or to "off", need a restart of the web gateways and the post-trade
-    process."""
+    """[Sign-up](../use/signup.md) of customers, and the template of their accounts. `exchange
+    config apply` gives an existing exchange `mode` and the keys from `max_accounts` to
+    `breach_action`. The others, and a change from or to "off", need a restart of the web gateways
+    and the post-trade process."""
 
     max_accounts: Annotated[int, Meta(ge=0, le=USERS_MAX)] = 10_000
     """Accounts that sign-ups may open in all, including those that were closed since."""
@@ -65,7 +65,7 @@ class SignupSection(SignupSettings):
     """Largest price times quantity of one order, in currency; 0: no limit."""
     max_long: _Count = 0
     """Shares that it may hold of one instrument. This key and the next eleven are its
-    [limits](accounts.md#limits); 0: no limit."""
+    [limits](../rules/accounts.md#risk-limits); 0: no limit."""
     max_short: _Count = 0
     """Shares of one instrument that it may be short."""
     max_gross_value: _Amount = 0

@@ -1,4 +1,4 @@
-"""The accounts and OUCH users of the simulated traders (docs/reference/traders.md), and their
+"""The accounts and OUCH users of the simulated traders (docs/use/simulated-market.md), and their
 password.
 
 They are not in exchange.toml. `exchange sim traders` adds them to the exchange, and then puts a

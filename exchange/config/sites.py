@@ -21,8 +21,8 @@ _NAMES: Final = Kind(list_of(matching("[A-Za-z0-9_-]+")), "a name, in a list", '
 
 @dataclass(frozen=True)
 class Sites(SiteRules):
-    """A second site for [disaster recovery](disaster-recovery.md). All machines need the same
-    values, except for `here`."""
+    """A second site for [disaster recovery](../operate/disaster-recovery.md). All machines need the
+    same values, except for `here`."""
 
     of_nodes: Annotated[tuple[str, ...], _SITES] = ()
     """The site of each node, starting with node 1; []: the exchange has one site. A new exchange

@@ -56,8 +56,9 @@ _NAMES: Final = Kind(list_of(matching("[a-z0-9-]+")), "a process, in a list", '[
 
 @dataclass(frozen=True, slots=True)
 class Tuning:
-    """[Cores and huge pages](tuning.md). A process has the name of its log, such as node-1 or
-    gateway-ouch-2. Without the number, the name means all processes of that kind."""
+    """[Cores and huge pages](../operate/capacity.md#tune-a-machine). A process has the name of its
+    log, such as node-1 or gateway-ouch-2. Without the number, the name means all processes of that
+    kind."""
 
     cores: Annotated[tuple[str, ...], _PINS] = ()
     """The cores to which each process pins itself, such as "node=2" or "gateway-fix=3-4,7". The

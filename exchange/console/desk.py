@@ -26,7 +26,7 @@ _LOOK_EVERY_S: Final = 0.5
 _UNKNOWN_MAX: Final = 100
 _NOTHING_DONE: Final = (50310000, 50310002, 50310003)
 """The codes with status 503 that state that the request has changed nothing
-(docs/reference/rest.md)."""
+(docs/connect/rest.md)."""
 _AMOUNTS: Final = ("price", "stopPrice", "trailAmount", "trailPercent")
 _CLOSED: Final = ("FILLED", "CANCELLED", "EXPIRED", "REJECTED")
 

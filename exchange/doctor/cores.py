@@ -130,7 +130,7 @@ def _misplaced(
 def _shared(machine: Machine, actual: Placement) -> Iterator[Fault]:
     remedy = (
         "Give each node a physical core in tuning.cores that is in no other entry and not in "
-        "tuning.other_cores (docs/reference/tuning.md)."
+        "tuning.other_cores (docs/operate/capacity.md)."
     )
     tuning = machine.config.tuning
     helpers = tuning.shared_cores(machine.cores_of("self"))

@@ -134,8 +134,7 @@ def _space(machine: Machine, disks: dict[int, Path]) -> Check:
         found.append(text := f"{folder} has {size_text(free)} free and needs {size_text(need)}")
         if free < need:
             remedy = (
-                "Enlarge the disk, or move backups and other "
-                "files away (docs/reference/capacity.md)."
+                "Enlarge the disk, or move backups and other files away (docs/operate/capacity.md)."
             )
             faults.append(Fault(text, remedy))
         if facts.f_files and facts.f_favail < _FREE_INODES_MIN:

@@ -73,7 +73,7 @@ def _memory(machine: Machine) -> Iterator[Fault]:
         total, available = (int(facts[key]) << 10 for key in ("MemTotal", "MemAvailable"))
         others = len(machine.processes) - len(machine.nodes)
         need = len(machine.nodes) * NODE_MEMORY_BYTES_MIN + others * OTHER_MEMORY_BYTES_MIN
-        remedy = "Add memory, or move other programs away (docs/reference/capacity.md)."
+        remedy = "Add memory, or move other programs away (docs/operate/capacity.md)."
         if total < need:
             text = f"the machine has {size_text(total)}, and its processes need {size_text(need)}"
             yield Fault(text, remedy)

@@ -78,7 +78,7 @@ def records(waiting: dict[str, Any] | None) -> Check:
     lines = post_trade_lines(waiting)
     remedy = (
         "Fix that before a promotion: see 'Records at the waiting site' in "
-        "docs/reference/disaster-recovery.md."
+        "docs/operate/disaster-recovery.md."
     )
     faults = [
         Fault(each.removeprefix(_WARNING), remedy) for each in lines if each.startswith(_WARNING)

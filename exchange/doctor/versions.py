@@ -86,7 +86,7 @@ def server_checks(machine: Machine) -> Iterator[Check]:
             database.begin()
             (version,) = database.one("SHOW server_version") or ("",)
     except Unavailable as error:
-        remedy = "Correct that; docs/reference/store.md says what the store needs of its server."
+        remedy = "Correct that; docs/records/store.md says what the store needs of its server."
         yield Check("postgres.server", False, str(error), remedy)
     else:
         yield Check("postgres.server", True, f"PostgreSQL is {version}")

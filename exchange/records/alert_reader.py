@@ -1,5 +1,5 @@
 """How verbs and the operations page reach the alerts of surveillance
-(docs/reference/surveillance.md)."""
+(docs/records/surveillance.md)."""
 
 from __future__ import annotations
 

@@ -1,5 +1,5 @@
 """Reads the statement of a custodian or a bank from a CSV file. See
-docs/reference/reconciliation.md."""
+docs/records/statements.md."""
 
 from __future__ import annotations
 

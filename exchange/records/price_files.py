@@ -1,4 +1,4 @@
-"""Files of daily closing prices, as data vendors offer them. See docs/reference/risk-report.md."""
+"""Files of daily closing prices, as data vendors offer them. See docs/rules/margin.md."""
 
 from __future__ import annotations
 

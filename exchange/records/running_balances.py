@@ -1,4 +1,4 @@
-"""Finds the balance of a date in a bank's list of movements. See docs/reference/reconciliation.md.
+"""Finds the balance of a date in a bank's list of movements. See docs/records/statements.md.
 
 Banks list the newest or the oldest movement first, and write the day or the month first. Each
 reading is tried, and all that fit the file must give the same balance.

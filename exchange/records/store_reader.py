@@ -1,4 +1,4 @@
-"""How verbs and the operations page reach the reporting store (docs/reference/reports.md)."""
+"""How verbs and the operations page reach the reporting store (docs/records/reports.md)."""
 
 from __future__ import annotations
 

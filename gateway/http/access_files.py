@@ -44,7 +44,8 @@ _CHECKSUM_BYTES: Final = len(',"crc":"01234567"}\n')
 
 @dataclass(frozen=True)
 class AccessLogSettings:
-    """The [access log](access-log.md) of the web gateways and of the operations page."""
+    """The [access log](../records/audit.md#the-access-log) of the web gateways and of the
+    operations page."""
 
     enabled: bool = False
     """true: each of these processes records its API calls in DATA/access."""

@@ -58,7 +58,7 @@ _encode: Final = msgspec.json.Encoder().encode
 
 
 class Line(msgspec.Struct, omit_defaults=True, gc=False):
-    """docs/reference/access-log.md describes the fields."""
+    """docs/records/audit.md describes the fields."""
 
     v: int
     time: str

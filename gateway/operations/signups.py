@@ -1,4 +1,4 @@
-"""Invitation codes and the customers who have signed up. See docs/reference/signup.md.
+"""Invitation codes and the customers who have signed up. See docs/use/signup.md.
 
 Mail addresses are personal data. Only the staff gets them, by routes of their own, so the access
 log shows who has read them. No address is part of a URL.

@@ -1,6 +1,6 @@
 """The client of the market-data process: requests over HTTP, ticks over one WebSocket.
 
-That process makes quotes, candles and books (docs/reference/market-data.md); the gateway passes
+That process makes quotes, candles and books (docs/connect/market-data.md); the gateway passes
 them on. Of several processes it uses one at a time.
 """
 

@@ -1,4 +1,4 @@
-"""The nine patterns, each in three sizes and three speeds (docs/internals/surveillance-quality.md).
+"""The nine patterns, each in three sizes and three speeds (docs/records/surveillance.md).
 
 The scripts read no parameter of the rules. The market answers them as it answers anybody, so an
 episode may turn out otherwise than planned.

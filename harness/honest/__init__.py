@@ -1,1 +1,1 @@
-"""Months of a market whose members never cheat. See docs/internals/simulations.md."""
+"""Months of a market whose members never cheat. See docs/internals/testing.md."""

@@ -229,7 +229,7 @@ class NodeLinks:
 
 
 class SiteChecks(Watch):
-    """The promises of docs/reference/disaster-recovery.md."""
+    """The promises of docs/operate/disaster-recovery.md."""
 
     def __init__(self, world: World) -> None:
         self._world = world

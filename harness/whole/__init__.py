@@ -1,1 +1,1 @@
-"""The simulation of the whole exchange (docs/internals/simulations.md)."""
+"""The simulation of the whole exchange (docs/internals/testing.md)."""

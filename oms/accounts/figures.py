@@ -1,7 +1,7 @@
 """The figures of an account, and what follows from them: buying power and the cash that may leave.
 
 The figures of sub-accounts add up to those of their account, so one formula serves an exchange with
-any number of partitions. See docs/reference/margin.md.
+any number of partitions. See docs/rules/margin.md.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Margin rates, and the margin that they give for a position. See docs/reference/margin.md.
+"""Margin rates, and the margin that they give for a position. See docs/rules/margin.md.
 
 Rates are in 1/100 percent, amounts in 1/10,000. Every requirement is rounded up.
 """

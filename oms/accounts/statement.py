@@ -1,7 +1,7 @@
 """The statement of an account: a fold of events into lines with running balances.
 
 The command line, REST and the trading page all use it. It is a pure function of the events, and
-takes those of all sessions, or only those of the account's own. See docs/reference/statements.md.
+takes those of all sessions, or only those of the account's own. See docs/records/statements.md.
 """
 
 from __future__ import annotations

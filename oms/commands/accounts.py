@@ -1,4 +1,4 @@
-"""Commands for the cash, shares and types of accounts (docs/reference/accounts.md)."""
+"""Commands for the cash, shares and types of accounts (docs/rules/accounts.md)."""
 
 from __future__ import annotations
 

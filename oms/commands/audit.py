@@ -1,4 +1,4 @@
-"""The command that starts a Merkle tree over the events (docs/reference/proofs.md)."""
+"""The command that starts a Merkle tree over the events (docs/records/archive.md)."""
 
 from __future__ import annotations
 

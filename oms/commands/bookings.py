@@ -1,4 +1,4 @@
-"""Commands that move, reverse, block and state balances (docs/reference/statements.md)."""
+"""Commands that move, reverse, block and state balances (docs/records/statements.md)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Commands of clearing and settlement (docs/reference/settlement-rules.md).
+"""Commands of clearing and settlement (docs/rules/clearing.md).
 
 Dates are YYYYMMDD. A command with a `reference` is booked only once.
 """

@@ -1,4 +1,4 @@
-"""Commands for corporate actions (docs/reference/corporate-actions.md)."""
+"""Commands for corporate actions (docs/rules/corporate-actions.md)."""
 
 from __future__ import annotations
 

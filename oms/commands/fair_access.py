@@ -1,4 +1,4 @@
-"""Commands for delays and batches (docs/reference/fair-access.md)."""
+"""Commands for delays and batches (docs/rules/fair-access.md)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Commands for fee schedules (docs/reference/fees.md)."""
+"""Commands for fee schedules (docs/rules/accounts.md)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Commands for the KYC states of accounts (docs/reference/kyc.md). None has personal data."""
+"""Commands for the KYC states of accounts (docs/records/kyc.md). None has personal data."""
 
 from __future__ import annotations
 

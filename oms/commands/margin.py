@@ -1,4 +1,4 @@
-"""Commands for margin rules and rates (docs/reference/margin.md)."""
+"""Commands for margin rules and rates (docs/rules/margin.md)."""
 
 from __future__ import annotations
 

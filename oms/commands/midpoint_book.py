@@ -1,4 +1,4 @@
-"""The command that gives instruments a midpoint book (docs/reference/trading-rules.md)."""
+"""The command that gives instruments a midpoint book (docs/rules/orders.md)."""
 
 from __future__ import annotations
 

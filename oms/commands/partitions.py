@@ -1,4 +1,4 @@
-"""Commands of an exchange with several partitions (docs/internals/partitions.md)."""
+"""Commands of an exchange with several partitions (docs/operate/partitions.md)."""
 
 from __future__ import annotations
 

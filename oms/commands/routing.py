@@ -1,4 +1,4 @@
-"""Commands for routing to other venues (docs/reference/routing.md)."""
+"""Commands for routing to other venues (docs/rules/routing.md)."""
 
 from __future__ import annotations
 

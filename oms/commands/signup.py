@@ -1,4 +1,4 @@
-"""Commands for customers who register themselves (docs/reference/signup.md). None has a mail
+"""Commands for customers who register themselves (docs/use/signup.md). None has a mail
 address or an invitation code: they carry digests."""
 
 from __future__ import annotations

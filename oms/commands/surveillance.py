@@ -1,4 +1,4 @@
-"""The commands that record decisions for surveillance (docs/reference/surveillance.md)."""
+"""The commands that record decisions for surveillance (docs/records/surveillance.md)."""
 
 from __future__ import annotations
 

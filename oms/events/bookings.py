@@ -1,4 +1,4 @@
-"""Bookings, statements of balances and reference data (docs/reference/statements.md)."""
+"""Bookings, statements of balances and reference data (docs/records/statements.md)."""
 
 from __future__ import annotations
 

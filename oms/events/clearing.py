@@ -1,4 +1,4 @@
-"""Events of clearing and settlement (docs/reference/settlement-rules.md). The ledger of the
+"""Events of clearing and settlement (docs/rules/clearing.md). The ledger of the
 post-trade process is computed from them and from the trades. Dates are integers YYYYMMDD."""
 
 from __future__ import annotations

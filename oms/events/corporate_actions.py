@@ -1,4 +1,4 @@
-"""The events of corporate actions (docs/reference/corporate-actions.md)."""
+"""The events of corporate actions (docs/rules/corporate-actions.md)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Events about delays and batches (docs/reference/fair-access.md)."""
+"""Events about delays and batches (docs/rules/fair-access.md)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The events about marks, closing prices and credit values. See docs/reference/prices.md."""
+"""The events about marks, closing prices and credit values. See docs/rules/trading-day.md."""
 
 from __future__ import annotations
 

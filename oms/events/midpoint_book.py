@@ -1,4 +1,4 @@
-"""The event about the midpoint book of an instrument (docs/reference/trading-rules.md)."""
+"""The event about the midpoint book of an instrument (docs/rules/orders.md)."""
 
 from __future__ import annotations
 

@@ -22,8 +22,8 @@ class NumberRejected(NamedTuple):
 
 class MassCanceled(NamedTuple):
     """A MassCancel was carried out, and `canceled` is the number of orders. The OrderCanceled
-    events follow, or precede this event if there were many (docs/reference/trading-rules.md,
-    "Cancel")."""
+    events follow, or precede this event if there were many (docs/rules/orders.md,
+    "Mass cancels and cancel on disconnect")."""
 
     kind: int
     owner: str

@@ -1,4 +1,4 @@
-"""Events of an exchange with several partitions (docs/internals/partitions.md)."""
+"""Events of an exchange with several partitions (docs/operate/partitions.md)."""
 
 from __future__ import annotations
 

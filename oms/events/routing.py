@@ -1,4 +1,4 @@
-"""Events of routing to other venues (docs/reference/routing.md)."""
+"""Events of routing to other venues (docs/rules/routing.md)."""
 
 from __future__ import annotations
 

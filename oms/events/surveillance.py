@@ -1,4 +1,4 @@
-"""The events about decisions for surveillance (docs/reference/surveillance.md)."""
+"""The events about decisions for surveillance (docs/records/surveillance.md)."""
 
 from __future__ import annotations
 

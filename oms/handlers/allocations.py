@@ -1,5 +1,5 @@
 """The allocation of a day's orders to other accounts of the firm, at their average price. See
-docs/reference/settlement-rules.md."""
+docs/rules/clearing.md."""
 
 from __future__ import annotations
 

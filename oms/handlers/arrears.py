@@ -1,5 +1,5 @@
 """The ledger's statements of debts and refused loans, and the sell-out of a buyer that does not
-pay. See docs/reference/settlement-rules.md. A debt restricts its debtor by a call."""
+pay. See docs/rules/clearing.md. A debt restricts its debtor by a call."""
 
 from __future__ import annotations
 

@@ -1,5 +1,5 @@
 """Operator commands that correct balances: transfers between accounts, the reversal of a booking,
-and the block on payouts. See docs/reference/statements.md.
+and the block on payouts. See docs/records/statements.md.
 
 Each `check_...` raises RefusedError and changes nothing. It runs before its handler, and also when
 the command is proposed.

@@ -1,7 +1,6 @@
 """Trade busts: the operator commands and their effect on orders and statistics.
 
-See docs/reference/trading-rules.md, "Busted trades", and docs/reference/corporate-actions.md,
-"Busts".
+See docs/rules/corporate-actions.md, "Bust an erroneous trade".
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Operator commands of clearing and settlement. See docs/reference/settlement-rules.md.
+"""Operator commands of clearing and settlement. See docs/rules/clearing.md.
 
 Each `check_...` raises RefusedError and changes nothing. It runs before its handler, and also when
 the command is proposed. Only the ledger knows which shares are settled, so the verbs ask it first.

@@ -1,4 +1,4 @@
-"""The exercise of rights. See docs/reference/corporate-actions.md, "Rights"."""
+"""The exercise of rights. See docs/rules/corporate-actions.md, "Rights"."""
 
 from __future__ import annotations
 

@@ -1,5 +1,5 @@
 """Corporate actions (splits, dividends, mergers, spin-offs, rights), and changes of instrument
-parameters. See docs/reference/corporate-actions.md."""
+parameters. See docs/rules/corporate-actions.md."""
 
 from __future__ import annotations
 

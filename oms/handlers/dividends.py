@@ -1,5 +1,5 @@
 """The correction of a dividend, and the withdrawal of announced dates. See "Correcting an action"
-in docs/reference/corporate-actions.md. Each `check_...` raises RefusedError and changes nothing."""
+in docs/rules/corporate-actions.md. Each `check_...` raises RefusedError and changes nothing."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
 """The release of the orders that wait under the rules of fair access.
 
 The leader puts ReleaseOrders at the head of a log entry, so an order whose time has come has its
-turn before all other commands of that entry. See docs/reference/fair-access.md.
+turn before all other commands of that entry. See docs/rules/fair-access.md.
 """
 
 from __future__ import annotations

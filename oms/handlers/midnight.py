@@ -1,5 +1,5 @@
 """The change of the trade date, at midnight or with the time zone. See
-docs/reference/trading-day.md.
+docs/rules/trading-day.md.
 
 If a trading day is running, its books are closed as at its end and started as on the next morning,
 while orders, sessions and the feed go on. The date that ends is then settled.

@@ -1,4 +1,4 @@
-"""The bust or the correction of a fill at another venue. See docs/reference/routing.md.
+"""The bust or the correction of a fill at another venue. See docs/rules/routing.md.
 
 A correction is a bust and a new fill under the same number. The number gives the fill its place
 among the trades, so corporate actions, closes and settlement treat the new fill as one of that

@@ -1,5 +1,5 @@
 """The operator command with which a compliance officer works the case of an alert
-(docs/reference/compliance-view.md).
+(docs/records/surveillance.md).
 
 The state knows no alerts. The log orders the steps, and posttrade/surveillance/cases.py applies
 them.

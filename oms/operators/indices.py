@@ -1,4 +1,5 @@
-"""The operator commands that add, change and remove indices. See docs/reference/indices.md."""
+"""The operator commands that add, change and remove indices. See
+docs/rules/corporate-actions.md."""
 
 from __future__ import annotations
 

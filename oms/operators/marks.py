@@ -1,4 +1,4 @@
-"""The operator commands about marks and credit values. See docs/reference/prices.md."""
+"""The operator commands about marks and credit values. See docs/rules/trading-day.md."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The operator command whose notes surveillance reads (docs/reference/surveillance.md).
+"""The operator command whose notes surveillance reads (docs/records/surveillance.md).
 
 The state keeps nothing of a note, and knows neither alerts nor parameters.
 """

@@ -1,5 +1,5 @@
 """The customers of each invitation code. A cohort outlasts its code, and ends with its last user.
-See docs/reference/signup.md."""
+See docs/use/signup.md."""
 
 from __future__ import annotations
 

@@ -1,5 +1,5 @@
 """What a cash dividend does to the prices of a lasting order. See "Open orders" in
-docs/reference/corporate-actions.md."""
+docs/rules/corporate-actions.md."""
 
 from __future__ import annotations
 

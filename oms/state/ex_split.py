@@ -1,5 +1,5 @@
 """What a forward split does to a lasting order. See "Open orders" in
-docs/reference/corporate-actions.md."""
+docs/rules/corporate-actions.md."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The rules of fair access, and the orders that wait under them. See docs/reference/fair-access.md.
+"""The rules of fair access, and the orders that wait under them. See docs/rules/fair-access.md.
 
 A waiting order is an open order in `Listing.delayed`, which has the sequence of the turns. This
 module has all else that the state knows about it.

@@ -1,5 +1,5 @@
 """The KYC states of accounts. They are apart from statuses, so lifting a kill switch approves
-nobody. An account without a record is ACTIVE. See docs/reference/kyc.md."""
+nobody. An account without a record is ACTIVE. See docs/records/kyc.md."""
 
 from __future__ import annotations
 

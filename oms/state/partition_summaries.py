@@ -1,5 +1,5 @@
 """The values that are summed over partitions, as this one has stated them and as it has heard them.
-All of it is empty on an exchange with one partition. See docs/internals/partitions.md."""
+All of it is empty on an exchange with one partition. See docs/operate/partitions.md."""
 
 from __future__ import annotations
 

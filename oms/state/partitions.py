@@ -1,5 +1,5 @@
 """What a partition knows about the others, and what it has to tell them. All of it is empty on an
-exchange with one partition. See docs/internals/partitions.md."""
+exchange with one partition. See docs/operate/partitions.md."""
 
 from __future__ import annotations
 

@@ -1,5 +1,5 @@
 """The cash and the shares that accounts count as traded, and that the ledger of the post-trade
-process has not confirmed as held. See "Settled cash" in docs/reference/settlement-rules.md.
+process has not confirmed as held. See "Settled cash" in docs/rules/clearing.md.
 
 They are kept as the ledger keeps its obligations: by batch, traded instrument and asset. A batch is
 a trading day, or the corrections that the next run takes. It ends when the ledger confirms the run

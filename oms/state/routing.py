@@ -1,5 +1,5 @@
 """Other venues with their prices, and the children that are out at them
-(docs/reference/routing.md)."""
+(docs/rules/routing.md)."""
 
 from __future__ import annotations
 

@@ -1,5 +1,5 @@
 """The replicated state of sign-up: its rules, the invitation codes, and the digests by which a mail
-address leads to its user. See docs/reference/signup.md."""
+address leads to its user. See docs/use/signup.md."""
 
 from __future__ import annotations
 

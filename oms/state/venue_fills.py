@@ -1,4 +1,4 @@
-"""The fills at other venues that can still be busted or corrected (docs/reference/routing.md)."""
+"""The fills at other venues that can still be busted or corrected (docs/rules/routing.md)."""
 
 from __future__ import annotations
 

@@ -1,5 +1,5 @@
 """The bookings of allocations, and how they follow a bust. See
-docs/reference/settlement-rules.md."""
+docs/rules/clearing.md."""
 
 from __future__ import annotations
 

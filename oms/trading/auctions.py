@@ -1,6 +1,6 @@
 """Auctions: the indicative result, the uncross, and the handling of remaining orders.
 
-See docs/reference/trading-day.md. Auctions have no self-trade prevention. Each step is a stage of
+See docs/rules/trading-day.md. Auctions have no self-trade prevention. Each step is a stage of
 the instrument (oms.trading.market_change_stages), so a large auction continues in later entries
 with the same trades.
 """

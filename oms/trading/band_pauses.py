@@ -1,4 +1,4 @@
-"""When the price band gives way to an auction. See docs/reference/trading-rules.md, "Price band".
+"""When the price band gives way to an auction. See docs/rules/trading-day.md, "Price bands".
 
 Only a trade moves the band, so after news it would stop trading for good. One order beyond it may
 be a slip. If two accounts keep wanting to trade there, a public call finds the new price.

@@ -1,6 +1,6 @@
 """Bookings: every movement of cash or shares that is not a trade, and its events.
 
-The executions, busts and bookings of an account sum to its balances (docs/reference/statements.md).
+The executions, busts and bookings of an account sum to its balances (docs/records/statements.md).
 Code that changes `AccountState.cash` or `Position.quantity` in any other way breaks every
 statement.
 """

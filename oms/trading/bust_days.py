@@ -1,5 +1,5 @@
 """The days whose trades can be busted: the current one, the previous one, and up to BUST_DAYS that
-wait for their settlement date. See "Busted trades" in docs/reference/trading-rules.md."""
+wait for their settlement date. See "Busted trades" in docs/rules/orders.md."""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
 """Canceling one order, several at once, or many in parts between other commands.
 
-See docs/reference/trading-rules.md, "Cancel".
+See docs/rules/orders.md, "Mass cancels and cancel on disconnect".
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The assignment of exercised rights to short positions. See docs/reference/corporate-actions.md,
+"""The assignment of exercised rights to short positions. See docs/rules/corporate-actions.md,
 "Rights".
 
 A job visits the accounts twice, in the order of their definition: it adds up the short positions,

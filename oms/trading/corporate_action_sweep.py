@@ -1,5 +1,5 @@
 """The work of a corporate action on the accounts, in pieces. See
-docs/reference/corporate-actions.md.
+docs/rules/corporate-actions.md.
 
 The prices of the instrument change at once. A sweep then visits the accounts in the order of their
 definition, and each account changes in one step: until then it has its old shares at the old mark.

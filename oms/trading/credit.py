@@ -1,5 +1,5 @@
 """What may leave an account, with all its sub-accounts. oms/accounts/figures.py has the formulas.
-See docs/reference/margin.md."""
+See docs/rules/margin.md."""
 
 from __future__ import annotations
 

@@ -3,7 +3,7 @@
 A firm that could end, shrink or steer a waiting order would have a free option on the quotes of
 others. So the waiting order is fixed, and so are the firm's own resting orders that it could meet.
 New orders that could meet it wait behind it (oms.trading.fair_access_delays). See
-docs/reference/fair-access.md.
+docs/rules/fair-access.md.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Which orders wait under fair access, and how they enter and leave the queue of their instrument.
 
 SpecialTrading calls these functions, and oms/handlers/fair_access.py decides
-when a wait is over. See docs/reference/fair-access.md.
+when a wait is over. See docs/rules/fair-access.md.
 """
 
 from __future__ import annotations

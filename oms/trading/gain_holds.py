@@ -1,5 +1,5 @@
 """Gains stay in their account while an account that may have lost them is not covered. See
-"Withdrawals" in docs/reference/margin.md.
+"Withdrawals" in docs/rules/margin.md.
 
 At one price, the results of all trades in an instrument sum to 0. So whatever an account has lost
 there at the credit values, the others who traded it on that day have gained. An account that passes

@@ -2,7 +2,7 @@
 
 That happens when a stop order triggers, a pegged order follows the market, a sale meets a higher
 bid, and an auction finds its price. The entry of an order cannot foresee these prices. An order
-that passes goes on undisturbed. See docs/reference/accounts.md, "What an order holds".
+that passes goes on undisturbed. See docs/rules/accounts.md, "What an order holds".
 """
 
 from __future__ import annotations

@@ -1,5 +1,5 @@
 """Calls: what follows when an account breaks the rule of its type, or has a debt from settlement.
-See docs/reference/margin.md.
+See docs/rules/margin.md.
 
 The call is the only source of its status REDUCING. It is no row of the operators' statuses, so its
 end lifts none of them, and no operator's reinstatement lifts it.

@@ -1,6 +1,6 @@
 """The checks of an order against the credit of its account: margin, concentration and sector.
 
-An order counts at the worst price at which it can trade. See docs/reference/margin.md.
+An order counts at the worst price at which it can trade. See docs/rules/margin.md.
 """
 
 from __future__ import annotations

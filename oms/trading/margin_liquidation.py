@@ -1,4 +1,4 @@
-"""Closing positions of called accounts by orders of the exchange. See docs/reference/margin.md.
+"""Closing positions of called accounts by orders of the exchange. See docs/rules/margin.md.
 
 Once a second a round visits all calls, in pieces. The orders are IOC limit orders within a collar
 around the mark. They pass no limit of the account, since they only close, but obey the price band.

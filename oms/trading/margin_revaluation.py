@@ -1,4 +1,4 @@
-"""Marking positions to their latest prices, driven by the clock. See docs/reference/margin.md.
+"""Marking positions to their latest prices, driven by the clock. See docs/rules/margin.md.
 
 A revaluation with few positions is done at once. Any other is a sweep over all accounts in the
 order of their definition, in pieces. All positions of one account change together, so its equity

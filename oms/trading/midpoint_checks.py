@@ -1,5 +1,5 @@
 """Which orders the midpoint book takes. Its trades are in oms/trading/special/midpoint.py.
-See docs/reference/trading-rules.md, "The midpoint book"."""
+See docs/rules/orders.md, "The midpoint book"."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Which accounts have only play money. See docs/reference/self-service.md."""
+"""Which accounts have only play money. See docs/use/signup.md."""
 
 from __future__ import annotations
 

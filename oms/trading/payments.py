@@ -1,5 +1,5 @@
 """The guards of payments: references, the limit, and the warnings about a probable mistake. See
-"Payments" in docs/reference/accounts.md. Each `refusal_...` returns the problem, or ""."""
+"Payments" in docs/rules/accounts.md. Each `refusal_...` returns the problem, or ""."""
 
 from __future__ import annotations
 

@@ -1,5 +1,5 @@
 """Events that record the state for readers: reference data, and the balances of all accounts at the
-opening of the records and at the end of each day. See docs/reference/statements.md."""
+opening of the records and at the end of each day. See docs/records/statements.md."""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
 """The decision where an order's shares go.
 
-SpecialTrading calls these functions in an order's turn. See docs/reference/routing.md.
+SpecialTrading calls these functions in an order's turn. See docs/rules/routing.md.
 """
 
 from __future__ import annotations

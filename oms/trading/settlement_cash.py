@@ -1,6 +1,6 @@
 """The money of trades that have not settled, as the nodes judge it by the dates of the runs. It
 decides about payouts where no ledger runs, and under rules 5. See
-docs/reference/settlement-rules.md.
+docs/rules/clearing.md.
 
 A trade does no work for this. The money of the current day follows from the sums and histories that
 each account keeps anyway, and is recorded by date when the next day resets them.

@@ -1,5 +1,5 @@
 """Failed deliveries, as the ledger states them, and the restriction of short sales that follows one
-(Rule 204 of Regulation SHO). See docs/reference/settlement-rules.md."""
+(Rule 204 of Regulation SHO). See docs/rules/clearing.md."""
 
 from __future__ import annotations
 

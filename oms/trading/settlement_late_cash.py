@@ -1,5 +1,5 @@
 """The cash that an account has as traded, and that does not arrive in time to pay for a purchase.
-See "Buying power of a cash account" in docs/reference/settlement-rules.md.
+See "Buying power of a cash account" in docs/rules/clearing.md.
 
 Most of it is `account.late_cash`, which no order changes. Only on an exchange with several cycles
 does a purchase look at the dates of the account's trades.

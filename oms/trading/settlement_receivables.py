@@ -1,6 +1,6 @@
 """Where a ledger runs and `settled_cash` is on, an account can pay out only its balance less its
 receivables: all that it counts as traded and that the ledger has not confirmed as held. Deposits
-are never among them. See "Settled cash" in docs/reference/settlement-rules.md.
+are never among them. See "Settled cash" in docs/rules/clearing.md.
 
 Nothing but a statement of the ledger frees a receivable, so a ledger that is away frees nothing. A
 trade does no work for this: it is the change of a position that no booking explains.

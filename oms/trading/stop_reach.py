@@ -1,4 +1,4 @@
-"""How far one account can lead waiting stop-losses. See docs/reference/stop-losses.md, "The reach".
+"""How far one account can lead waiting stop-losses. See docs/rules/orders.md, "The reach".
 
 An auction protects them only if somebody else watches it. So they stay within three bands of the
 price at which they started to wait, or of a later one that the market has confirmed.

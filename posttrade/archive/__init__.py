@@ -1,1 +1,1 @@
-"""The archive: every day, write-once, with all that replays it (docs/reference/archive.md)."""
+"""The archive: every day, write-once, with all that replays it (docs/records/archive.md)."""

@@ -1,1 +1,1 @@
-"""The bridge to Apache Kafka (docs/reference/kafka.md)."""
+"""The bridge to Apache Kafka (docs/connect/events.md)."""

@@ -1,2 +1,2 @@
 """The rules of clearing and settlement, without I/O and without a clock. See
-docs/reference/clearing.md."""
+docs/rules/clearing.md."""

@@ -1,4 +1,4 @@
-"""Other venues as counterparties. See docs/reference/routing.md.
+"""Other venues as counterparties. See docs/rules/routing.md.
 
 A venue has an account that only the ledger knows. It takes the other side of each fill there, and
 is netted and settled like a margin account, so it always delivers and pays.

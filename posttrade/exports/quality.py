@@ -1,4 +1,4 @@
-"""The report on execution quality. docs/reference/exports.md defines its columns.
+"""The report on execution quality. docs/records/reports.md defines its columns.
 
 The store has no quotes, so the report builds the best displayed prices again from the orders. Its
 memory grows with the displayed orders and the groups, and not with the period.

@@ -1,1 +1,1 @@
-"""Exposure and historical value at risk. See docs/reference/risk-report.md."""
+"""Exposure and historical value at risk. See docs/rules/margin.md."""

@@ -1,2 +1,2 @@
 """The public market data of past days: files, and pages of trades and quotes
-(docs/reference/historical-data.md)."""
+(docs/connect/market-data.md)."""

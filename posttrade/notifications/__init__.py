@@ -1,1 +1,1 @@
-"""Notifications of fills, margin calls and price alerts (docs/reference/notifications.md)."""
+"""Notifications of fills, margin calls and price alerts (docs/connect/notifications.md)."""

@@ -1,5 +1,5 @@
 """The mails of sign-up and password reset: their limits, their queue, and the addresses that wait
-for their confirmation. See docs/reference/signup.md.
+for their confirmation. See docs/use/signup.md.
 
 A letter goes to an address that belongs to no destination, so it has a queue of its own. A flood of
 sign-ups therefore delays no margin call. The row of a sign-up stays until its link expires. If its

@@ -1,2 +1,2 @@
 """Everything that reads the reporting store: reports, searches, statements
-(docs/reference/reports.md)."""
+(docs/records/reports.md)."""

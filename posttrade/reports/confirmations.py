@@ -1,5 +1,5 @@
 """The confirmation of each trade, allocation and bust of an account. See
-docs/reference/confirmations.md."""
+docs/records/statements.md."""
 
 from __future__ import annotations
 

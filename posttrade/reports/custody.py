@@ -1,5 +1,5 @@
 """The questions of the reconciliation with custodians and banks. See
-docs/reference/reconciliation.md."""
+docs/records/statements.md."""
 
 from __future__ import annotations
 

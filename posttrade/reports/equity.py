@@ -2,7 +2,7 @@
 
 At a close the exchange states the balances with their marks. Between two closes no event reports a
 mark, so it is estimated from the trades that are large enough to move it
-(docs/reference/prices.md).
+(docs/rules/trading-day.md).
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """The measured delay of each instrument with fair access, and the races of each firm.
 
-Pure: a fold of OrderReleased and HaltLocked events. docs/reference/fair-access.md defines the
+Pure: a fold of OrderReleased and HaltLocked events. docs/rules/fair-access.md defines the
 figures.
 """
 

@@ -1,4 +1,4 @@
-"""The risk report: positions and prices out of the store. See docs/reference/risk-report.md."""
+"""The risk report: positions and prices out of the store. See docs/rules/margin.md."""
 
 from __future__ import annotations
 

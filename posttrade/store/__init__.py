@@ -1,2 +1,2 @@
 """The reporting store: orders, trades, bookings and balances in SQL tables
-(docs/reference/store.md)."""
+(docs/records/store.md)."""

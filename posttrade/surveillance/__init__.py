@@ -1,1 +1,1 @@
-"""Alerts about market abuse and money laundering (docs/reference/surveillance.md)."""
+"""Alerts about market abuse and money laundering (docs/records/surveillance.md)."""

@@ -1,6 +1,6 @@
 """The parameters of the rules. All are whole numbers, and amounts are in units of the currency.
 
-docs/reference/surveillance.md explains each of them. Checkpoints hold these tuples, so a new field
+docs/records/surveillance.md explains each of them. Checkpoints hold these tuples, so a new field
 goes to the end of its class.
 """
 

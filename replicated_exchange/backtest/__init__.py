@@ -1,6 +1,6 @@
 """Run a trading strategy in virtual time, on bars, simulated traders or recorded order flow.
 
-These are the public names (docs/reference/backtest.md).
+These are the public names (docs/use/backtest.md).
 """
 
 import sys

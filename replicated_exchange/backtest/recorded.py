@@ -1,4 +1,4 @@
-"""Recorded order flow in the offline market, by the rules of docs/reference/play.md."""
+"""Recorded order flow in the offline market, by the rules of docs/use/simulated-market.md."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The class that a user's strategy extends (docs/reference/backtest.md)."""
+"""The class that a user's strategy extends (docs/use/backtest.md)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Reads bars from files and DataFrames. See docs/reference/bars.md."""
+"""Reads bars from files and DataFrames. See docs/use/backtest.md."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The client of a running exchange for asyncio (docs/reference/python-client.md). `Trader` is its
+"""The client of a running exchange for asyncio (docs/use/bot.md). `Trader` is its
 blocking form."""
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The exceptions of a trader (docs/reference/python-client.md)."""
+"""The exceptions of a trader (docs/use/bot.md)."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ class ExchangeError(Exception):
 class Rejected(ExchangeError):
     """The exchange has refused a request, which has changed nothing. The text is its sentence.
 
-    `code` is the error code of docs/reference/rest.md. A rejected order also has a `reason`, such
+    `code` is the error code of docs/connect/rest.md. A rejected order also has a `reason`, such
     as
     "PRICE_OFF_GRID", and an `order_id`.
     """

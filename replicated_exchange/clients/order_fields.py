@@ -15,7 +15,7 @@ Price = Decimal | str | int | float
 
 
 class OrderOptions(TypedDict, total=False):
-    """The keyword arguments of `buy` and `sell` (docs/reference/python-client.md). None is the same
+    """The keyword arguments of `buy` and `sell` (docs/use/bot.md). None is the same
     as absent."""
 
     time_in_force: str | None

@@ -1,4 +1,4 @@
-"""Runs a strategy on a running exchange (docs/reference/backtest.md).
+"""Runs a strategy on a running exchange (docs/use/backtest.md).
 
 The floor, the desk and the recorder are those of a backtest; this file is their live driver. The
 strategy runs in the caller's thread, so slow code or a debugger does not hold up the connections.

@@ -1,4 +1,4 @@
-"""The blocking client of a running exchange (docs/reference/python-client.md).
+"""The blocking client of a running exchange (docs/use/bot.md).
 
 Each method runs that of an AsyncTrader on a loop, and all waiting happens there. The loop may
 therefore be that of another thread, or one in virtual time that runs only during a call.

@@ -1,2 +1,2 @@
 """Simulated traders, and the market in which they trade offline
-(docs/reference/simulated-market.md)."""
+(docs/use/simulated-market.md)."""

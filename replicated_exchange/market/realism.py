@@ -1,7 +1,7 @@
 """Statistics of order flow, the same for a recorded file and for the simulated market.
 
 Both become the rows of replicated_exchange.play, from which one function rebuilds the displayed
-book. The method is in docs/internals/market-realism.md.
+book. The method is in docs/use/simulated-market.md.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Scenarios: what happens to the market, and when (docs/reference/simulated-market.md,
+"""Scenarios: what happens to the market, and when (docs/use/simulated-market.md,
 "Scenarios")."""
 
 from __future__ import annotations

@@ -4,7 +4,7 @@
 
 The hidden value changes once a second, and makers and sniper learn of it at the same moment. The
 sniper's order and the makers' cancels then race to the exchange. Two further snipers try to get
-around the rules. See docs/reference/fair-access.md.
+around the rules. See docs/rules/fair-access.md.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The traders that demand liquidity (docs/reference/simulated-market.md, "The traders")."""
+"""The traders that demand liquidity (docs/use/simulated-market.md, "The traders")."""
 
 from __future__ import annotations
 

@@ -1,6 +1,7 @@
 """The index of the manual, and the copy from which `make docs` builds the site."""
 
 import pytest
+from support.markdown import anchors
 
 from deploy import manual
 
@@ -9,6 +10,8 @@ from deploy import manual
 def root(tmp_path):
     (tmp_path / "docs/start").mkdir(parents=True)
     (tmp_path / "bot.py").touch()
+    (tmp_path / "deploy").mkdir()
+    (tmp_path / "deploy/moved_pages.toml").write_text('"old/trade.md" = "start/first.md#first"')
     (tmp_path / "CHANGELOG.md").write_text(
         "# Changelog\n\n## 0.4\n\n[First](docs/start/first.md)\n"
     )
@@ -62,3 +65,20 @@ def test_the_build_fails_on_a_broken_link(root, link, fails):
     pytest.importorskip("zensical", reason="make docs installs it")
     (root / "docs/start/first.md").write_text(f"# First\n\n[link]({link})\n")
     assert bool(manual.build(root, root / "build")) == fails
+
+
+def test_each_moved_page_is_gone_and_leads_to_a_heading():
+    docs = manual.ROOT / "docs"
+    for old, new in manual.moved_pages(manual.ROOT).items():
+        page, _, anchor = new.partition("#")
+        assert not (docs / old).exists(), old
+        assert {anchor} - {""} <= anchors(docs / page), new
+
+
+@pytest.mark.slow
+def test_the_site_redirects_a_moved_page(root):
+    pytest.importorskip("zensical", reason="make docs installs it")
+    assert manual.build(root, root / "build") == 0
+    old = root / "build/site/old/trade"
+    assert 'url=../../start/first/#first"' in (old / "index.html").read_text()
+    assert (old / "../../start/first/index.html").exists()

@@ -1,4 +1,4 @@
-"""Every view gives each trade the same date (docs/reference/trading-day.md).
+"""Every view gives each trade the same date (docs/rules/trading-day.md).
 
 Each trade has another power of two as its quantity, so the shares of a date name its trades.
 """

@@ -73,7 +73,7 @@ def test_an_edit_needs_its_lines_in_the_file():
         edited("a\n", ["-b"])
 
 
-PARTS = ("start", "use", "connect", "rules", "operate")
+PARTS = ("start", "use", "connect", "rules", "records", "operate")
 WITH_COMMANDS = [
     page.relative_to(GUIDES).as_posix()
     for part in PARTS

@@ -23,7 +23,7 @@ def network():
         try:
             made = stack.enter_context(machines())
         except NoMachines as error:
-            pytest.skip(f"{error}; tests/guides/README.md has a way without root")
+            pytest.skip(f"{error}; docs/internals/testing.md has a way without root")
         yield made
 
 
@@ -44,9 +44,9 @@ def test_first_trade_and_the_guides_that_continue_it(reader):
 
 
 @pytest.mark.long
-def test_pages_and_security(reader):
+def test_pages_and_users(reader):
     try:
-        for name in ("use/pages.md", "operate/security.md"):
+        for name in ("use/pages.md", "operate/users.md"):
             reader.follow(GUIDES / name)
     finally:
         down = ["exchange", "down", reader.folder / "pages"]
@@ -78,6 +78,8 @@ def test_guides_for_python(reader, name):
 def test_interfaces(reader):
     for name in (
         "connect/rest.md",
+        "connect/alpaca.md",
+        "connect/notifications.md",
         "connect/fix.md",
         "connect/ouch.md",
         "connect/market-data.md",
@@ -112,6 +114,7 @@ def test_the_rules_in_one_exchange(reader):
         "rules/orders.md",
         "rules/trading-day.md",
         "rules/accounts.md",
+        "rules/margin.md",
         "rules/corporate-actions.md",
     ):
         reader.follow(GUIDES / name)
@@ -119,7 +122,18 @@ def test_the_rules_in_one_exchange(reader):
 
 @pytest.mark.long
 def test_settlement_and_the_guides_that_continue_it(reader):
-    for name in ("rules/clearing.md", "operate/monitor.md", "operate/reports.md"):
+    for name in (
+        "rules/clearing.md",
+        "operate/monitor.md",
+        "records/reports.md",
+        "records/statements.md",
+        "records/store.md",
+        "records/archive.md",
+        "records/surveillance.md",
+        "records/kyc.md",
+        "records/exports.md",
+        "records/audit.md",
+    ):
         reader.follow(GUIDES / name)
 
 

@@ -1,6 +1,6 @@
 """An order book that is too simple to be wrong: one list in arrival order, sorted for each trade.
 
-It is the oracle of the tests: written from docs/reference/trading-rules.md, it imports nothing of
+It is the oracle of the tests: written from docs/rules/orders.md, it imports nothing of
 ours and shares no idea with the engine. An order is [reference, side, price, quantity], a trade is
 (resting, incoming, quantity, price, match number, resting leaves, incoming leaves).
 """

@@ -1,4 +1,4 @@
-"""The search for free money with the real ledger (docs/internals/simulations.md).
+"""The search for free money with the real ledger (docs/internals/testing.md).
 
     PYTHONPATH=. python tests/money/false_prices.py FIRST_SEED SEEDS
 

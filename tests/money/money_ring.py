@@ -43,7 +43,7 @@ PAINTERS, MARKET = ("PAINTER1", "PAINTER2"), ("MARKET1", "MARKET2")
 TRADERS = [name for name in RING if name not in PAINTERS]
 INITIAL_RATES, MAINTENANCE_RATES = (Fraction(1, 2),) * 2, (Fraction(1, 4), Fraction(3, 10))
 CREDIT_STEP = Fraction(1, 10)
-"""As docs/reference/margin.md and docs/reference/prices.md state them for a new exchange."""
+"""As docs/rules/margin.md and docs/rules/trading-day.md state them for a new exchange."""
 MOVES_A_MARK = 1_100 * UNIT
 MOST_SHARES = 20_000
 PLENTY = 10**8 * UNIT

@@ -263,7 +263,7 @@ class NaiveAccounts:
         return None if there <= (-shares if buys else shares) else (63, "?", "?")
 
     def limit_refusal(self, order, more, value, is_new):
-        """The table of docs/reference/accounts.md from top to bottom."""
+        """The table of docs/rules/accounts.md from top to bottom."""
         account, session = order["account"], self.sessions[order["owner"]]
         if self.is_too_fast(session, self.limit(2, account, "rate")):
             return 56

@@ -161,7 +161,7 @@ class NaiveActions:
                 self.follow_dividend(order, fall, events)
         return events
 
-    # "Open orders" in docs/reference/corporate-actions.md
+    # "Open orders" in docs/rules/corporate-actions.md
 
     def falls(self, order):
         """A purchase with a limit, or a stop order that sells and has a price left."""
@@ -297,7 +297,7 @@ class NaiveActions:
         return is_empty or (keeps and action["payout"] >= action["before"])
 
     def is_doubtful(self, action):
-        """The table of docs/reference/corporate-actions.md."""
+        """The table of docs/rules/corporate-actions.md."""
         terms = ("symbol", "kind", "into", "ratio", "cash")
         recent = (each for each in self.actions if each["on"] >= self.days - 1)
         if any(all(each[word] == action[word] for word in terms) for each in recent):

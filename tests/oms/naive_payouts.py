@@ -11,7 +11,7 @@ def rounded_up(value, rate_bps):
 
 
 class NaivePayouts:
-    """The section "Withdrawals" of docs/reference/margin.md, without settled cash."""
+    """The section "Withdrawals" of docs/rules/margin.md, without settled cash."""
 
     def without_gains(self):
         self.untraded: dict = {}  # (shares, paid) without today's trades, by account and symbol

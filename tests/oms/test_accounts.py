@@ -1,5 +1,5 @@
 """Accounts, limits and statuses: what easily goes wrong. The rules are those of
-docs/reference/accounts.md; accounts.txt has them as stories, and random runs compare them with an
+docs/rules/accounts.md; accounts.txt has them as stories, and random runs compare them with an
 independent model."""
 
 from __future__ import annotations

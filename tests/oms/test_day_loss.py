@@ -1,4 +1,4 @@
-"""The limit on the day's loss (docs/reference/firm-risk.md)."""
+"""The limit on the day's loss (docs/rules/accounts.md)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Sessions that are removed, and accounts that change their firm (docs/reference/firm-risk.md)."""
+"""Sessions that are removed, and accounts that change their firm (docs/rules/accounts.md)."""
 
 from __future__ import annotations
 

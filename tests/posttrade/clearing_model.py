@@ -1,4 +1,4 @@
-"""Clearing as plain sums, after docs/reference/clearing.md. It has no transfers, steps or saved
+"""Clearing as plain sums, after docs/rules/clearing.md. It has no transfers, steps or saved
 state, and shares no code with the package."""
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Fills at other venues in all that reads the events after a trade (docs/reference/routing.md)."""
+"""Fills at other venues in all that reads the events after a trade (docs/rules/routing.md)."""
 
 import json
 from contextlib import closing

@@ -19,10 +19,14 @@ def prose(page: Path) -> str:
     return _BLOCK.sub("", page.read_text(encoding="utf-8"))
 
 
+def headings(page: Path) -> list[str]:
+    return _HEADING.findall(prose(page))
+
+
 def anchors(page: Path) -> set[str]:
     """The anchors that GitHub gives to the headings of a page."""
     found: set[str] = set()
-    for heading in _HEADING.findall(prose(page)):
+    for heading in headings(page):
         text = re.sub(r"\[([^]]*)\]\([^)]*\)", r"\1", heading)
         slug = re.sub(r"[^\w\- ]", "", text.lower()).replace(" ", "-")
         count = 0

@@ -1,4 +1,4 @@
-# docs/reference/kubernetes.md is the guide to this chart.
+# docs/operate/kubernetes.md is the guide to this chart.
 
 # The text of exchange.toml, as `exchange init DIR --tls` writes it:
 #   --set-file configuration=DIR/exchange.toml

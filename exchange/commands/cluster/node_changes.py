@@ -55,7 +55,7 @@ def nodes() -> None:
 
     The log holds the nodes from the first change on: leave exchange.toml as it is. Gateways and
     tools learn the new addresses by themselves. With four-eyes approval, a change waits
-    for a second operator. See docs/reference/nodes.md.
+    for a second operator. See docs/operate/upgrade.md.
     """
 
 

@@ -40,7 +40,7 @@ def sites() -> None:
     """Disaster recovery: promote the second site, and change the witness or the lease.
 
     The log holds the settings of the sites. exchange.toml gives their first values. See
-    docs/reference/disaster-recovery.md.
+    docs/operate/disaster-recovery.md.
     """
 
 
@@ -180,7 +180,7 @@ def _look(config: Config) -> _Seen:
     answers = system.run(_ask(config, Nodes(config).addresses))
     seen = _seen(config, answers)
     if not seen.nodes and not config.sites.of_nodes:
-        problem = "is not set, so this exchange has one site (docs/reference/disaster-recovery.md)"
+        problem = "is not set, so this exchange has one site (docs/operate/disaster-recovery.md)"
         raise ConfigError("sites.of_nodes", problem, '["east", "east", "east", "west", ...]')
     if not seen.nodes:
         raise Unreachable(no_node_answers(answers.values()))

@@ -88,7 +88,7 @@ _SHOWN: Final = {
 
 def _own_site(config: Config) -> str:
     if not config.sites.of_nodes:
-        problem = "is not set, so this exchange has one site (docs/reference/disaster-recovery.md)"
+        problem = "is not set, so this exchange has one site (docs/operate/disaster-recovery.md)"
         raise ConfigError("sites.of_nodes", problem, '["east", "east", "east", "west", ...]')
     check_here(config.sites)
     return config.sites.here
@@ -123,7 +123,7 @@ def promote(
     Without --planned this is for a disaster: what the site has not received is lost, and an auction
     reopens the market. The command first says what the witness and the other site know of that
     loss. With --planned it asks only if the files of the sites differ. It is safe to repeat it.
-    See docs/reference/disaster-recovery.md.
+    See docs/operate/disaster-recovery.md.
     """
     sites = config.sites
     site = site or _own_site(config)
@@ -468,7 +468,7 @@ def _check_promoted_site(by: Promotion, nodes: Collection[Facts], *, forces: boo
         raise Failed(
             f"the nodes of site {by.site} that answer no longer have the log of its promotion, so "
             "the folders here may be the only copy of the exchange. Nothing was changed. See "
-            "docs/reference/disaster-recovery.md, The promoted site is lost too; --force sets "
+            "docs/operate/disaster-recovery.md, The promoted site is lost too; --force sets "
             "them aside anyway"
         )
 

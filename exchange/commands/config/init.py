@@ -76,7 +76,7 @@ from replicated_exchange.protocols.fix import NS_PER_SECOND
     type=click.Path(path_type=Path, dir_okay=False),
     help="CSV file of instruments, copied to DIR/symbols.csv. Its columns are the keys of "
     "[[instruments]], such as symbol and reference_price, or usual headings "
-    "(docs/reference/files.md).",
+    "(docs/operate/own-market.md).",
 )
 @options.column_option
 @click.option(

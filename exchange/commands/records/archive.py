@@ -78,7 +78,7 @@ def opened(config: Config | None, location: str, key: Path | None) -> Iterator[A
         if (found := open_archive(config, location, key)) is None:
             raise click.UsageError(
                 "no archive is configured: name a folder or s3://BUCKET/PREFIX, or add [archive] "
-                "to exchange.toml (docs/reference/archive.md)"
+                "to exchange.toml (docs/records/archive.md)"
             )
         yield found
 

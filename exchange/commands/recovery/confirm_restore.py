@@ -116,7 +116,7 @@ def confirm_restore(
     findings that any copy shows, asks, and repeats each of them once. Then the market reopens, and
     payouts, routers and the destinations of the post-trade process continue. Run it only on the
     real exchange, never in a rehearsal. For a loss that is confirmed already, --yes repeats nothing
-    without --copy. See docs/reference/restores.md.
+    without --copy. See docs/operate/backup.md.
     """
     from replicated_exchange.exchange.commands.recovery import unreachable_orders
 

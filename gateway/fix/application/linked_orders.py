@@ -1,4 +1,4 @@
-"""The structure of a NewOrderList(E). See docs/reference/linked-orders.md.
+"""The structure of a NewOrderList(E). See docs/rules/orders.md.
 
 The state machine checks that the orders fit together.
 """

@@ -1,1 +1,1 @@
-"""The gateways for FIX sessions that reach all partitions (docs/internals/partitions.md)."""
+"""The gateways for FIX sessions that reach all partitions (docs/operate/partitions.md)."""

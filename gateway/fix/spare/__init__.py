@@ -1,1 +1,1 @@
-"""A FIX session that survives its machine (docs/internals/spares.md)."""
+"""A FIX session that survives its machine (docs/operate/spares.md)."""

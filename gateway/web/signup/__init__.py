@@ -1,1 +1,1 @@
-"""Customers register themselves, and reset their passwords. See docs/reference/signup.md."""
+"""Customers register themselves, and reset their passwords. See docs/use/signup.md."""

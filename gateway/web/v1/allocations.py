@@ -1,4 +1,4 @@
-"""Allocations over `/v1` (docs/reference/confirmations.md)."""
+"""Allocations over `/v1` (docs/records/statements.md)."""
 
 from __future__ import annotations
 

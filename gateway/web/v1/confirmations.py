@@ -1,4 +1,4 @@
-"""Confirmations, and daily and monthly statements, over `/v1` (docs/reference/confirmations.md)."""
+"""Confirmations, and daily and monthly statements, over `/v1` (docs/records/statements.md)."""
 
 from __future__ import annotations
 

@@ -24,7 +24,7 @@ def _candidates(world: World) -> list[int]:
     # The command finds a trade in the events.
     kept = (each for each in numbers if truth.trades[each].seq >= world.first_kept)
     # The candles cannot subtract undisplayed shares from an auction
-    # (docs/reference/market-data.md).
+    # (docs/connect/market-data.md).
     return [each for each in kept if each not in truth.busted and each not in truth.undisplayed]
 
 

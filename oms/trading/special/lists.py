@@ -1,5 +1,5 @@
 """Orders end, and the other orders of their lists follow. Stop orders and exits leave the queue of
-triggered orders (docs/reference/linked-orders.md)."""
+triggered orders (docs/rules/orders.md)."""
 
 from __future__ import annotations
 

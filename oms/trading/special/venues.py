@@ -1,5 +1,5 @@
 """The prices of other venues limit a turn, and take resting orders out of the book
-(docs/reference/order-protection.md)."""
+(docs/rules/routing.md)."""
 
 from __future__ import annotations
 

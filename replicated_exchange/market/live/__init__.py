@@ -1,1 +1,1 @@
-"""The simulated traders on a running exchange (docs/reference/traders.md)."""
+"""The simulated traders on a running exchange (docs/use/simulated-market.md)."""

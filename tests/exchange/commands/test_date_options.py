@@ -1,4 +1,4 @@
-"""All commands read dates in one way (docs/reference/trading-day.md)."""
+"""All commands read dates in one way (docs/rules/trading-day.md)."""
 
 from __future__ import annotations
 

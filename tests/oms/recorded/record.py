@@ -1,4 +1,4 @@
-"""Records logs with the digests of a release (docs/internals/release-tests.md).
+"""Records logs with the digests of a release (docs/internals/testing.md).
 
     python tests/oms/recorded/record.py RELEASE_PYTHON [TEST ...]
 

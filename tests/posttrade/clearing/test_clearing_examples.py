@@ -1,4 +1,4 @@
-"""The worked examples of docs/reference/clearing.md, through the real state machine."""
+"""The worked examples of docs/rules/clearing.md, through the real state machine."""
 
 from __future__ import annotations
 

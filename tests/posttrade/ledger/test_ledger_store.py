@@ -76,7 +76,7 @@ def four_days() -> Lab:
 
 
 def failing() -> Lab:
-    """The example of docs/reference/clearing.md."""
+    """The example of docs/rules/clearing.md."""
     lab = Lab(dict.fromkeys("ABCXY", (HOUSE, 10_000)), {"ACME": 10})
     lab.give("A", 60)
     lab.open(MONDAY)
