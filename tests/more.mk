@@ -154,6 +154,9 @@ operations-picture: $(VENV)/.browser  ## take the manual's picture of the operat
 compliance-picture: $(VENV)/.browser  ## take the manual's picture of an alert
 	$(BIN)/python tests/take_compliance_picture.py
 
+figures: $(VENV)/.peers  ## measure for an hour, and write the tables of the manual and the README (as root)
+	$(BIN)/python -m bench.figures $(ARGS)
+
 bench-report: $(VENV)/.bench  ## the last run of HISTORY as a page with plots: bench.html
 	$(BIN)/exchange dev bench report $(HISTORY) --html bench.html
 

@@ -1,0 +1,88 @@
+"""`make figures`: measure everything once, record it, and write the tables of the manual."""
+
+from __future__ import annotations
+
+import json
+import os
+import subprocess
+import sys
+from datetime import UTC, datetime
+from pathlib import Path
+from typing import Final
+
+import click
+
+from bench.figures.measurements import MEASUREMENTS
+from bench.figures.tables import Facts, with_tables
+from replicated_exchange.harness.bench.calibration import calibrate
+from replicated_exchange.harness.bench.figures import host_facts
+from replicated_exchange.harness.bench.rig import temporary_folder
+
+ROOT: Final = Path(__file__).resolve().parents[2]
+RECORD: Final = ROOT / "bench/figures/recorded.json"
+PAGES: Final = ROOT / "docs/internals/performance.md", ROOT / "README.md"
+_UNFINISHED: Final = ROOT / "build/figures.json"
+_NOT_RECORDED: Final = {"over_time", "host"}
+
+
+def _git(*words: str) -> str:
+    return subprocess.check_output(["git", *words], cwd=ROOT, text=True).strip()
+
+
+def _new_record(commit: str) -> Facts:
+    with temporary_folder() as folder:
+        calibration = calibrate(folder)
+    date = datetime.now(UTC).date().isoformat()
+    machine = {"host": host_facts(), "calibration": calibration}
+    return {"commit": commit, "date": date, **machine, "results": {}}
+
+
+def _measured(command: str) -> Facts:
+    click.echo(f"=== {command}", err=True)
+    path = f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}"
+    line = ["/usr/bin/env", f"PATH={path}", *command.split(), "--json"]
+    done = subprocess.run(line, cwd=ROOT, stdout=subprocess.PIPE, text=True, check=False)
+    if done.returncode:
+        raise click.ClickException(
+            f"`{command}` has ended with {done.returncode}: {done.stdout[-2_000:]}\n"
+            "Mend the cause, and run this again. It continues with that measurement."
+        )
+    facts = {
+        key: value for key, value in json.loads(done.stdout).items() if key not in _NOT_RECORDED
+    }
+    return {"command": command, **facts}
+
+
+def measure() -> Facts:
+    """Run all measurements. An interrupted run of the same commit continues."""
+    if changed := _git("diff", "--name-only", "HEAD", "--", ":!*.md", ":!bench/figures"):
+        raise click.ClickException(f"the figures name a commit, so commit these first:\n{changed}")
+    commit = _git("rev-parse", "--short=8", "HEAD")
+    record: Facts = json.loads(_UNFINISHED.read_text()) if _UNFINISHED.exists() else {}
+    if record.get("commit") != commit:
+        record = _new_record(commit)
+    _UNFINISHED.parent.mkdir(exist_ok=True)
+    for name, command in MEASUREMENTS.items():
+        if name not in record["results"]:
+            record["results"][name] = _measured(command)
+            _UNFINISHED.write_text(json.dumps(record))
+    return record
+
+
+@click.command()
+@click.option("--recorded", is_flag=True, help="Measure nothing; use the recorded run.")
+def main(recorded: bool) -> None:
+    """Measure for about an hour, and write the tables of the manual and the README.
+
+    It needs root for the network faults, and a machine on which nothing else runs.
+    """
+    if not recorded:
+        RECORD.write_text(json.dumps(measure(), separators=(",", ":")) + "\n")
+        _UNFINISHED.unlink()
+    record = json.loads(RECORD.read_text())
+    for page in PAGES:
+        page.write_text(with_tables(page.read_text(), record))
+
+
+if __name__ == "__main__":
+    main()
