@@ -13,6 +13,7 @@ from contextlib import closing, contextmanager
 from typing import Final, NamedTuple
 
 from replicated_exchange.oms.events import BookingReason
+from replicated_exchange.oms.settlement_dates import date_text
 from replicated_exchange.posttrade.clearing.ledger import Code
 from replicated_exchange.posttrade.consumer import Unavailable
 from replicated_exchange.posttrade.ledger import reading, saving
@@ -61,6 +62,17 @@ def reach(store: Store, before: int, archived_seq: int = NEVER_SEQ) -> Reach:
     old = [day for day in list(starts)[:-1] if day < before]
     days = [day for day in old if day < limit]
     return Reach(days, list(starts)[len(days)] if starts else 0, old[len(days) :], cause)
+
+
+def unarchived(store: Store, first_archived: int) -> str:
+    """A sentence about the store's days from before the archive's first event; "" without any."""
+    if first_archived <= store.state.first_event_seq:
+        return ""
+    day = store.number("SELECT max(day) FROM days WHERE event_seq < ?", first_archived)
+    return (
+        f"the archive starts with event {first_archived}, so it lacks the store's days up to "
+        f"{date_text(day)}"
+    )
 
 
 class _Plan(NamedTuple):

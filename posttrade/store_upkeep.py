@@ -39,7 +39,8 @@ logger = system.logger(__name__)
 class Caretaker:
     """A ConsumerTask of posttrade/server.py. It works only while the `writer` follows the nodes.
 
-    The days stay for `kept_days`, or with 0 for ever, and until `archived_seq` has passed them. A
+    The days stay for `kept_days`, or with 0 for ever, and until `archived_seq` has passed them. No
+    day goes while the store has events from before `first_archived`, a call that may block. A
     removal or a joining that fails stops nothing else, so it is only an alert.
     """
 
@@ -52,10 +53,12 @@ class Caretaker:
         nodes: EventReader,
         kept_days: int,
         archived_seq: Callable[[], int],
+        first_archived: Callable[[], int],
     ) -> None:
         self.problem = self._alert = ""
         self._location, self._writer, self._nodes = location, writer, nodes
         self._kept_days, self._archived_seq = kept_days, archived_seq
+        self._first_archived = first_archived
         self._thread = system.executor(1, self.name)
         self._failures = self._removed_before = 0
         self._joining_alert, self._joining_due_s = "", 0.0
@@ -144,6 +147,11 @@ class Caretaker:
             if before == self._removed_before:
                 return before, None
             found = retention.reach(store, before, self._archived_seq())
+            if found.days and (lack := retention.unarchived(store, self._first_archived())):
+                raise Unavailable(
+                    f"{lack}. Raise store.kept_days, or keep a backup of those days and remove "
+                    "them with `exchange records store prune`"
+                )
             has_work = found.first_kept and (found.days or store.last_removed_day())
             return before, found if has_work else None
 

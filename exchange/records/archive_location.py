@@ -127,6 +127,15 @@ def _opener(config: Config) -> Callable[[], Archive]:
     return partial(_open, config.archive, FEW_ATTEMPTS, scratch=_work_folder(config))
 
 
+def first_archived(config: Config) -> int:
+    """The first event of the archive, for the post-trade process; 0 without one. It blocks, and
+    raises Unavailable and OSError."""
+    if not config.archive.is_configured:
+        return 0
+    archive = _opener(config)()
+    return archive.segment(numbers[0]).first_event if (numbers := archive.numbers()) else 0
+
+
 def event_source(
     config: Config,
     reader: EventReader,

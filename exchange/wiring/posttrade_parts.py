@@ -182,7 +182,8 @@ def _caretaker(
         return next(ends, NEVER_SEQ)
 
     nodes, kept_days = _reader(config, process, store_writer(config)), config.store.kept_days
-    return Caretaker(store_location(config, fence), of_store, nodes, kept_days, archived_seq)
+    first = partial(archive_location.first_archived, config)
+    return Caretaker(store_location(config, fence), of_store, nodes, kept_days, archived_seq, first)
 
 
 async def _next_kept(config: Config, process: Process, after: int) -> tuple[int, int]:

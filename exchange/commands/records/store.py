@@ -228,7 +228,7 @@ def prune(config: Config, before: int, yes: bool) -> None:
 
     location = _location(config)
     with reraised(Unavailable, Failed), reraised(OSError, Failed):
-        archived_seq = _archived_seq(config)
+        first_archived, archived_seq = _archived(config)
         if location.postgres:  # the post-trade process may not have run since an upgrade
             with closing(connect(location, writes=True)) as database:
                 for _ in months.joining(database):
@@ -236,6 +236,7 @@ def prune(config: Config, before: int, yes: bool) -> None:
         with read_store(location) as database:
             records = Store(database)
             found = retention.reach(records, before, archived_seq)
+            lack = retention.unarchived(records, first_archived)
             has_work = bool(found.days or (found.first_kept and records.last_removed_day()))
             staying = unsettled(records, found.first_kept) if has_work else []
         if found.later:
@@ -245,7 +246,9 @@ def prune(config: Config, before: int, yes: bool) -> None:
         removed = [*map(date_text, found.days)]
         what = f"the orders and trades of {counted(len(removed), 'day')}"
         if removed:
-            if not config.archive.is_configured:
+            if lack:
+                warn(f"{lack}. Only earlier backups will have them")
+            elif not config.archive.is_configured:
                 warn("no archive is configured, so only earlier backups will have these days")
             question = f"Remove {what}, {removed[0]} to {removed[-1]}, from {location}?"
             confirm(yes, question, "nothing was removed")
@@ -257,11 +260,13 @@ def prune(config: Config, before: int, yes: bool) -> None:
     report({"removed_days": removed, "kept_days": kept}, f"removed {what}")
 
 
-def _archived_seq(config: Config) -> int:
-    """The last event of the archive. Without one, nothing waits for it."""
+def _archived(config: Config) -> tuple[int, int]:
+    """The first and the last event of the archive. Without one, nothing waits for it."""
     from replicated_exchange.exchange.records.archive_location import open_archive
     from replicated_exchange.posttrade.reports.entries import NEVER_SEQ
 
     if (archive := open_archive(config)) is None:
-        return NEVER_SEQ
-    return archive.segment(numbers[-1]).last_event if (numbers := archive.numbers()) else 0
+        return 0, NEVER_SEQ
+    if not (numbers := archive.numbers()):
+        return 0, 0
+    return archive.segment(numbers[0]).first_event, archive.segment(numbers[-1]).last_event

@@ -131,10 +131,11 @@ class WaitingRecords:
             for each in (store, ledger)
         )
         nodes, days = self._reader(store), config.store.kept_days
+        archived = lambda: self._archived_seq, lambda: archive_location.first_archived(config)
         parts: list[ConsumerTask] = [
             of_store,
             StatingFollower(of_ledger, ledger, None, nodes.ask),
-            Caretaker(store_location(config), of_store, nodes, days, lambda: self._archived_seq),
+            Caretaker(store_location(config), of_store, nodes, days, *archived),
         ]
         if config.holding_readers:
             own_nodes = archive_location.archive_client(self._own, process)

@@ -156,7 +156,7 @@ async def test_the_caretaker_joins_for_a_writer_that_lacks_locks(new_database, m
     location = store_day_by_day(played(new_database(), DAYS)).location
     monkeypatch.setattr(store_upkeep, "_POLL_S", 0.01)
     writer = SimpleNamespace(is_following=False, problem=f"it has failed: {TOO_MANY_DAYS}")
-    part = store_upkeep.Caretaker(location, writer, None, 0, int)
+    part = store_upkeep.Caretaker(location, writer, None, 0, int, int)
     task = asyncio.create_task(part.run())
 
     async def is_joined():

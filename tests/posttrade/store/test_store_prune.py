@@ -18,10 +18,13 @@ from replicated_exchange.exchange.commands import options
 from replicated_exchange.exchange.commands.records import store
 from replicated_exchange.oms.settlement_dates import date_text
 from replicated_exchange.posttrade import retention
+from replicated_exchange.posttrade.consumer import Unavailable
+from replicated_exchange.posttrade.reports.entries import NEVER_SEQ
 from replicated_exchange.posttrade.reports.selection import Store
 from replicated_exchange.posttrade.store.connect import connect, read_store
 from replicated_exchange.posttrade.store.database import Location
 from replicated_exchange.posttrade.store.schema import ORDERS
+from replicated_exchange.posttrade.store_upkeep import Caretaker
 
 pytestmark = pytest.mark.slow
 
@@ -165,6 +168,33 @@ def test_days_stay_until_the_archive_has_them(lab):
         ([MONDAY], [TUESDAY]),
     ]
     assert "the archive lacks" in reaches[0].cause
+
+
+@pytest.mark.parametrize("is_added_later", [False, True])
+async def test_only_an_operator_removes_the_days_before_the_archive(
+    lab, monkeypatch, is_added_later
+):
+    lab.next_day(TUESDAY), lab.trade("A", "B", 1, "10.00"), lab.next_day(WEDNESDAY)
+    lab.next_day(THURSDAY)
+    write_ledger(lab.location, lab)
+
+    def starts():
+        with read_store(lab.location) as database:
+            query = "SELECT day, event_seq FROM days WHERE event_seq >= ?"
+            return dict(database.rows(query, (database.state().first_event_seq,)))
+
+    first = starts()[TUESDAY] if is_added_later else 1
+    monkeypatch.setattr(store, "_archived", lambda _: (first, NEVER_SEQ))
+    caretaker = Caretaker(lab.location, None, None, 1, lambda: NEVER_SEQ, lambda: first)
+    if is_added_later:
+        lack = f"lacks the store's days up to {date_text(MONDAY)}"
+        with pytest.raises(Unavailable, match=f"{lack}.*store prune"):
+            await caretaker._remove_old_days()
+        assert MONDAY in starts()
+        assert lack in prune(lab, TUESDAY)[1]
+    await caretaker._remove_old_days()
+    await caretaker.close()
+    assert sorted(starts()) == [WEDNESDAY, THURSDAY]
 
 
 @pytest.mark.parametrize("is_of_a_release", [False, True])
