@@ -429,6 +429,25 @@ def test_the_api_server_accepts_other_values(venue: Venue, values: str) -> None:
     assert "statefulset.apps/" in venue.plane.output(*line.split(), stdin=rendered)
 
 
+def test_no_rendering_replaces_the_keys(venue: Venue) -> None:
+    def apply(release: str) -> str:
+        words = venue.helm_words("template")
+        words[2] = release
+        text = venue.plane.output(*words, "--kube-version=1.34.0", "-s", "templates/keys.yaml")
+        line = f"kubectl -n {NAMESPACE} apply --filename=-"
+        done = run(venue.plane.folder, *line.split(), stdin=text)
+        return done.stderr if done.returncode else ""
+
+    assert apply("rendered") == ""
+    before = venue.secrets()
+    assert "immutable" in apply("rendered")
+    assert "immutable" in apply("venue")
+    assert venue.secrets() == before
+    installed = venue.plane.items(f"{API}/secrets")["venue-keys"]
+    assert (installed["type"], installed.get("immutable")) == ("Opaque", None)
+    venue.plane.request("DELETE", f"{API}/secrets/rendered-keys")
+
+
 @pytest.mark.long
 @long_only
 def test_certificates_are_renewed(venue: Venue) -> None:
