@@ -41,7 +41,8 @@ class Kafka:
     partitions: Annotated[int, Meta(ge=1, le=1_000)] = 6
     """Number of partitions with which the bridge creates the topics of orders, trades and ticks."""
     replication_factor: Annotated[int, Meta(ge=0, le=100, examples=[3])] = 0
-    """Replication factor with which the bridge creates a topic; 0: the default of the brokers."""
+    """Replication factor with which the bridge creates a topic; 0: the default of the brokers,
+    but one copy on each of up to three brokers if that default is 1."""
     first_event: Annotated[int, Meta(ge=0, le=2**53, examples=[1_000])] = 0
     """The bridge publishes no event before this one; 0: it starts with the oldest."""
     tls: bool = False

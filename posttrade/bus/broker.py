@@ -42,6 +42,7 @@ _NO_LEADER: Final = (
 """A new partition has no leader for a moment, and the admin client does not retry."""
 _OF_DATA: Final = {"cleanup.policy": "delete"}
 _OF_POSITION: Final = {"cleanup.policy": "compact", "segment.bytes": str(16 << 20)}
+_COPIES: Final = 3
 _VARYING: Final = re.compile(r" \(after \d+ms in state (\(s\)|[^)])*\)|, \d+ identical \S+ \w+")
 _AWAY: Final = "check the brokers, kafka.brokers and kafka.tls"
 _ADVICE: Final = {
@@ -53,6 +54,8 @@ _ADVICE: Final = {
     "TOPIC_OR_PART": "the topic is deleted, or not ready yet",
 }
 """By a part of the error's name."""
+
+logger = system.logger(__name__)
 
 
 def _check_library() -> None:
@@ -95,11 +98,14 @@ class Broker:
     def prepare_topics(self) -> list[str]:
         """Create the missing topics and return their names. Check the settings of all."""
         with self._errors("list the topics"):
-            known = self._admin.list_topics(timeout=self._timeout_s).topics
-        missing = [each for each, name in self.names.items() if name not in known]
+            cluster = self._admin.list_topics(timeout=self._timeout_s)
+        missing = [each for each, name in self.names.items() if name not in cluster.topics]
         if missing:
             with self._errors("create the topics"):
-                self._create(missing)
+                self._create(missing, self._raised_copies([*cluster.brokers]))
+        if len(cluster.brokers) > 1 and self._settings.replication_factor != 1:
+            with self._errors("list the topics"):
+                self._warn_of_single_copies()
         with self._errors("read the settings of the topics"):
             for each in self.names:
                 self._check(each)
@@ -121,13 +127,41 @@ class Broker:
                         f"{self.limits[topic]}: the bridge connects again"
                     )
 
-    def _create(self, missing: list[str]) -> None:
+    def _raised_copies(self, brokers: list[int]) -> int:
+        """The copies of a new topic in place of the brokers' default, if that is Kafka's own single
+        copy; else 0. A default that the bridge may not read stays."""
+        if self._settings.replication_factor or not brokers[1:]:
+            return 0
+        resource = ConfigResource("broker", str(brokers[0]))
+        answers = self._admin.describe_configs([resource], request_timeout=self._timeout_s)
+        try:
+            default = answers[resource].result().get("default.replication.factor")
+        except KafkaException:
+            return 0
+        return min(_COPIES, len(brokers)) if default and default.value == "1" else 0
+
+    def _warn_of_single_copies(self) -> None:
+        topics = self._admin.list_topics(timeout=self._timeout_s).topics
+        if single := [
+            name
+            for name in self.names.values()
+            if name in topics
+            and any(len(p.replicas) == 1 for p in topics[name].partitions.values())
+        ]:
+            logger.warning(
+                "Kafka has only one copy of %s, so the loss of a broker loses records: add copies "
+                "with kafka-reassign-partitions, and set kafka.replication_factor for new topics",
+                ", ".join(single),
+            )
+
+    def _create(self, missing: list[str], raised_copies: int) -> None:
+        in_sync = {"min.insync.replicas": "2"} if raised_copies == _COPIES else {}
         topics = [
             NewTopic(
                 self.names[each],
                 1 if each in (POSITION, Topic.DEAD_LETTERS) else self._settings.partitions,
-                self._settings.replication_factor or -1,
-                config=_OF_POSITION if each == POSITION else _OF_DATA,
+                self._settings.replication_factor or raised_copies or -1,
+                config=(_OF_POSITION if each == POSITION else _OF_DATA) | in_sync,
             )
             for each in missing
         ]

@@ -256,6 +256,43 @@ def test_too_few_brokers_for_the_copies_are_reported(bus):
     assert "lower kafka.replication_factor" in refusal(bus.bridge(replication_factor=3))
 
 
+@pytest.mark.parametrize(
+    ("brokers", "factor", "asked", "warns"),
+    [
+        (1, 0, (-1, None), False),
+        (2, 0, (2, None), True),
+        (3, 0, (3, "2"), True),
+        (5, 0, (3, "2"), True),
+        (3, 1, (1, None), False),
+    ],
+)
+def test_new_topics_get_copies_on_several_brokers(
+    bus, monkeypatch, caplog, brokers, factor, asked, warns
+):
+    """The one real broker stands for several, so each topic ends up with one copy."""
+    from confluent_kafka.admin import AdminClient, NewTopic  # noqa: PLC0415
+
+    listing, creation, requests = AdminClient.list_topics, AdminClient.create_topics, set()
+
+    def list_topics(*arguments, **options):
+        cluster = listing(*arguments, **options)
+        cluster.brokers |= dict.fromkeys(range(100, 99 + brokers))
+        return cluster
+
+    def create_topics(admin, topics, **options):
+        requests.update((t.replication_factor, t.config.get("min.insync.replicas")) for t in topics)
+        single = [
+            NewTopic(each.topic, 1, 1, config=each.config | {"min.insync.replicas": "1"})
+            for each in topics
+        ]
+        return creation(admin, single, **options)
+
+    monkeypatch.setattr(AdminClient, "list_topics", list_topics)
+    monkeypatch.setattr(AdminClient, "create_topics", create_topics)
+    assert bus.bridge(replication_factor=factor).open() is None
+    assert (requests, "only one copy" in caplog.text) == ({asked}, warns)
+
+
 def test_a_broker_that_is_away_is_reported(bus, refusing_ports):
     bridge = bus.bridge(timeout_s=0.3, brokers=(f"127.0.0.1:{refusing_ports[0]}",))
     sentence = refusal(bridge)
