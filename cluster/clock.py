@@ -370,7 +370,7 @@ def about_long_stop(passed_ns: int) -> str:
         return ""
     return (
         f"{duration_text(passed_ns)} have passed since the last log entry, by this machine's "
-        "clock. Orders expire, trades settle and old records are deleted accordingly. If that "
+        "clock. Orders expire and trades settle accordingly. If that "
         f"time is wrong, see {_RUNBOOK}"
     )
 

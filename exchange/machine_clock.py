@@ -3,6 +3,8 @@
 A process notes the state of its clock in DATA/run/NAME.clock, so that a restart does not make it
 believe a jump. A clean stop without a jump removes the note, and a reboot makes it void. The next
 start then takes the machine's clock as it is, however much time has passed.
+
+DATA/run/NAME.stops outlasts stops and reboots. It has the LongStops of the process.
 """
 
 from __future__ import annotations
@@ -20,6 +22,7 @@ from replicated_exchange.cluster.guarded_clock import (
     GuardedClock,
     current_guard,
 )
+from replicated_exchange.cluster.long_stops import DAY_NS, LongStops
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.server.failures import report_failure
 from replicated_exchange.cluster.server.small_files import write_file
@@ -83,6 +86,11 @@ class _Watch:
         self.clock = GuardedClock(system.current(), limit_ms, _latest_note(config))
         self._noted = ClockState(0)
         self._asking: asyncio.Task[None] | None = None
+        self._stops_path, self._stops = config.data_dir / "run" / f"{name}.stops", LongStops()
+        with suppress(OSError, ValueError, TypeError):
+            seen_ns, spans = json.loads(self._stops_path.read_bytes())
+            self._stops = LongStops(int(seen_ns), tuple((int(a), int(b)) for a, b in spans))
+        system.current().long_stops = self._stops
         self._tick()
 
     def close(self) -> None:
@@ -103,6 +111,7 @@ class _Watch:
 
     def _look(self) -> None:
         self.clock.look()
+        self._note_stops()
         state, noted = self.clock.state, self._noted
         if state[1:] == noted[1:] and abs(state.offset_ns - noted.offset_ns) < 1_000_000:
             return
@@ -115,6 +124,18 @@ class _Watch:
         try:
             path = self._config.data_dir / "run" / f"{self._name}.clock"
             write_file(path, note.encode(), is_synced=False)
+        except OSError as error:
+            logger.warning("check the machine's clock before this process restarts: %s", error)
+
+    def _note_stops(self) -> None:
+        """Once a day, and synced, because a clock often goes wrong in a power failure. A node
+        deletes nothing by date, so it need not wait for that."""
+        now_ns = self.clock.time_ns()
+        if abs(now_ns - self._stops.seen_ns) < DAY_NS or self._name.startswith("node-"):
+            return
+        system.current().long_stops = self._stops = self._stops.at(now_ns)
+        try:
+            write_file(self._stops_path, json.dumps(self._stops).encode())
         except OSError as error:
             logger.warning("check the machine's clock before this process restarts: %s", error)
 

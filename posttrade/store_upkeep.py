@@ -10,6 +10,7 @@ from functools import partial
 from typing import Any, Final, TypeVar
 
 from replicated_exchange.cluster.errors import ClientRefused
+from replicated_exchange.cluster.long_stops import DAY_NS, kept_from_ns
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.reader import EventReader
 from replicated_exchange.oms.events import OrderListed
@@ -142,8 +143,9 @@ class Caretaker:
         """The first day that is not due, and None if there is nothing to do."""
         with read_store(self._location) as database:
             store = Store(database)
-            today = store.day_of(min(system.time_ns(), store.state.time_ns))
-            before = plus_days(today, -self._kept_days)
+            now_ns, kept_ns = min(system.time_ns(), store.state.time_ns), self._kept_days * DAY_NS
+            days = (now_ns - kept_from_ns(now_ns, kept_ns)) // DAY_NS
+            before = plus_days(store.day_of(now_ns), -days)
             if before == self._removed_before:
                 return before, None
             found = retention.reach(store, before, self._archived_seq())

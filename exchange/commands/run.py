@@ -44,7 +44,6 @@ from replicated_exchange.exchange.traders_status import guard_of
 from replicated_exchange.exchange.tuning import environment_of
 
 _START_S: Final = 300
-_ASKS_AFTER_NS: Final = 90 * 86_400 * 10**9
 _supervised_option = click.option("--supervised", type=int, default=None, hidden=True)
 """The pid of `exchange up`, which passes it to its children."""
 
@@ -220,6 +219,7 @@ def _start_ended(partitions: list[Config], timeout_s: int, as_json: bool) -> boo
 def _check_time(partitions: list[Config], *, may_ask: bool) -> None:
     """An unattended start always continues, because the time may really have passed."""
     from replicated_exchange.cluster.clock import about_long_stop
+    from replicated_exchange.cluster.long_stops import SUSPICIOUS_NS
     from replicated_exchange.exchange.long_stop import long_stop_ns
 
     if passed_ns := long_stop_ns(
@@ -227,7 +227,7 @@ def _check_time(partitions: list[Config], *, may_ask: bool) -> None:
     ):
         say(f"warning: {about_long_stop(passed_ns)}")
     is_attended = all(each and each.isatty() for each in (sys.stdin, sys.stdout, sys.stderr))
-    if passed_ns >= _ASKS_AFTER_NS and may_ask and is_attended:
+    if passed_ns >= SUSPICIOUS_NS and may_ask and is_attended:
         question = f"Is it {system.now(UTC):%Y-%m-%d %H:%M} UTC now?"
         options.confirm(False, question, "nothing was started. Set the machine's clock first")
 

@@ -23,6 +23,7 @@ from typing import Annotated, Any, Final
 import msgspec
 from msgspec import Meta
 
+from replicated_exchange.cluster.long_stops import kept_from_ns
 from replicated_exchange.cluster.machine import disk_steps, system, write_behind
 from replicated_exchange.cluster.machine.folders import make_folder
 from replicated_exchange.cluster.server.small_files import write_file
@@ -136,7 +137,7 @@ class Series:
         """Remove what is too old, compress what is complete, and keep the size. Raises OSError."""
         if not self._is_of_date(moment(now_ns)):
             self._path = None
-        first_date = moment(max(0, now_ns - self._kept_ns))[:_DATE_LENGTH]
+        first_date = moment(kept_from_ns(now_ns, self._kept_ns))[:_DATE_LENGTH]
         for path in self._folder.glob(f"{self._name}_*_*.jsonl*"):
             if path.suffix == ".tmp":
                 write_behind.remove(path)

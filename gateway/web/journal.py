@@ -20,6 +20,7 @@ import msgspec
 
 from replicated_exchange.cluster.codec import Position
 from replicated_exchange.cluster.gaps import Gap, Gaps
+from replicated_exchange.cluster.long_stops import kept_from_ns
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.server import bugs
 from replicated_exchange.cluster.storage.database import (
@@ -45,6 +46,7 @@ from replicated_exchange.gateway.web.journal_tables import (
     LISTED_SEQ,
     NONE_LISTED,
     OLD_LAST_SEQ,
+    SKIPPED_NS,
     Fact,
     NamedAnswer,
     Row,
@@ -201,6 +203,10 @@ class Journal:
         now_ns = system.time_ns()
         return max(self.orders.accounts[name].listed_ns or now_ns, now_ns - self._kept_ns)
 
+    def may_lack(self, time_ns: int) -> bool:
+        """Whether the answer to a web request of this time may be in a gap, or dropped."""
+        return time_ns < max(self._facts.get(SKIPPED_NS, 0), system.time_ns() - self._kept_ns)
+
     @property
     def day_seq(self) -> int:
         """The names that were used after this event are those of the present trading day."""
@@ -291,6 +297,7 @@ class Journal:
         """Continue with this event, because the nodes no longer have the earlier ones."""
         if self.old_last_seq + 1 < first_seq:  # a day may have started meanwhile
             self._set(DAY_SEQ, first_seq - 1)
+            self._set(SKIPPED_NS, system.time_ns())
             for session in [*map(web_session, self.orders.accounts), *self._carried]:
                 self._carry_names(session, keeps_others=False)
         self._set(FIRST_SEQ, first_seq)
@@ -438,7 +445,7 @@ class Journal:
         self._unstored += tables.store_what_fits(connection, rows)
         if system.monotonic() >= self._drop_at_s:
             before_ns, at_most = (
-                system.time_ns() - self._kept_ns,
+                kept_from_ns(system.time_ns(), self._kept_ns),
                 tables.DROPPED_TOGETHER + len(rows),
             )
             if not tables.drop_old(connection, before_ns, at_most):

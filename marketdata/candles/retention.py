@@ -12,6 +12,7 @@ from collections.abc import Iterable
 from functools import partial
 from typing import Final
 
+from replicated_exchange.cluster.long_stops import kept_from_s
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.marketdata.candles.aggregation import DAY_S
 from replicated_exchange.marketdata.candles.history import TradeHistory
@@ -28,7 +29,7 @@ async def expire_candles(history: TradeHistory, nodes: Nodes, kept_days: int) ->
     """Remove old candles a few times a day, until it is canceled."""
     await asyncio.tasks.sleep(_FIRST_ROUND_S)
     while True:
-        await expire_once(history, nodes, int(system.time()) - kept_days * DAY_S)
+        await expire_once(history, nodes, kept_from_s(int(system.time()), kept_days))
         await asyncio.tasks.sleep(_ROUND_S)
 
 

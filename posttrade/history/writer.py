@@ -11,9 +11,11 @@ import contextlib
 import re
 from collections.abc import Callable, Iterator, Sequence
 from datetime import date
+from functools import reduce
 from pathlib import Path
 from typing import Final
 
+from replicated_exchange.cluster.long_stops import DAY_NS, LongStops
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.machine.folders import make_folder
 from replicated_exchange.cluster.reader import Position, ReadBatch
@@ -167,9 +169,15 @@ class HistoryWriter(SkippingConsumer):
     def _expire(self, database: Database, today: str) -> None:
         files = Files(self._folder)
         sizes = {day.date: files.size_of(day.date) for day in database.days()}
+        if len(sizes) < 2:
+            return
+        # The dates are those of the log, which stays ahead after a wrong clock is corrected. So the
+        # stops are those between the recorded days, and not those of this process.
+        times_ns = {each: date.fromisoformat(each).toordinal() * DAY_NS for each in (*sizes, today)}
+        stops = reduce(LongStops.at, times_ns.values(), LongStops())
+        last_old_ns = stops.kept_from_ns(times_ns[today], self._kept_days * DAY_NS)
         for day in database.days()[:-1]:
-            age = date.fromisoformat(today) - date.fromisoformat(day.date)
-            is_old = age.days >= self._kept_days
+            is_old = times_ns[day.date] <= last_old_ns
             if not is_old and database.used_bytes() + sum(sizes.values()) <= self._max_bytes:
                 return
             key = "kept_days" if is_old else "max_bytes"

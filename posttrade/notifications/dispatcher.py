@@ -7,6 +7,7 @@ import sqlite3
 from functools import partial
 from typing import Any, Final
 
+from replicated_exchange.cluster.long_stops import kept_from_ns
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.server import bugs
 from replicated_exchange.cluster.waits import wait_at_most
@@ -167,7 +168,8 @@ def _waiting_mails(db: sqlite3.Connection) -> set[str]:
 
 def _tidy_up(now: int, db: sqlite3.Connection) -> dict[str, int]:
     """Delete what is too old, and count the rest."""
-    db.execute("DELETE FROM notices WHERE has_failed AND due_ms < ?", (now - FAILURES_KEPT_MS,))
+    first_ms = kept_from_ns(now * 10**6, FAILURES_KEPT_MS * 10**6) // 10**6
+    db.execute("DELETE FROM notices WHERE has_failed AND due_ms < ?", (first_ms,))
     db.execute("DELETE FROM recent_requests WHERE time_ms < ?", (now - HOUR_MS,))
     counted = {
         "mail_destinations_due": "destinations WHERE due_ms IS NOT NULL AND channel = 'MAIL'",

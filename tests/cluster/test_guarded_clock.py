@@ -1,8 +1,11 @@
 """When the time of a process follows its machine's clock."""
 
+from functools import reduce
+
 import pytest
 
 from replicated_exchange.cluster.guarded_clock import GuardedClock
+from replicated_exchange.cluster.long_stops import DAY_NS, LongStops
 from replicated_exchange.embedded.clock import VirtualClock
 
 SECOND = 10**9
@@ -90,3 +93,20 @@ def test_the_jump_of_another_machine_changes_nothing():
     machine = Machine()
     machine.clock.hear(machine.time_ns(), YEAR, None)
     assert machine.ignored_after(0) == 0
+
+
+@pytest.mark.parametrize(
+    ("runs", "now", "first"),
+    [
+        ([1_000], 1_089, 1_059),
+        ([1_000], 1_090, 970),
+        ([1_000, 5_000], 5_029, 999),
+        ([1_000, 5_000], 5_031, 5_001),
+        ([1_000, 5_000, 5_010], 9_000, 980),
+        ([1_000, 5_000, 1_001], 1_050, 1_020),
+        ([], 5_000, 4_970),
+    ],
+)
+def test_a_long_stop_adds_nothing_to_the_age_of_records(runs, now, first):
+    stops = reduce(LongStops.at, (day * DAY_NS for day in runs), LongStops())
+    assert stops.kept_from_ns(now * DAY_NS, 30 * DAY_NS) == first * DAY_NS

@@ -289,3 +289,21 @@ async def test_the_runbook_undoes_a_wrong_clock_that_was_accepted(tmp_path):
         assert await seconds_ahead(exchange) == {0}
         assert "4,321" in await exchange.output("accounts", "show", "ACC2")
         await exchange.verb("records", "archive", "flush")
+
+
+@pytest.mark.embedded
+@pytest.mark.parametrize(("days", "is_kept"), [(10, False), (3_650, True)])
+async def test_a_start_far_in_the_future_deletes_no_history(tmp_path, days, is_kept):
+    changes = WITH_POST_TRADE | {"store.kept_days": "5"}
+    async with embedded_exchange(tmp_path, changes) as exchange:
+        await exchange.verb("accounts", "deposit", "ACC1", "1")
+        await exchange.settle()
+        (first,) = (await exchange.verb("store", "status"))["days"]
+        await exchange.stop()
+        step(exchange, days * DAY)
+        for _ in ("the first start", "a restart"):
+            await exchange.start()
+            await exchange.verb("accounts", "deposit", "ACC1", "1")
+            await asyncio.sleep(45)
+            assert (first in (await exchange.verb("store", "status"))["days"]) == is_kept
+            await exchange.stop()

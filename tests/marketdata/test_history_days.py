@@ -300,6 +300,14 @@ def test_the_oldest_days_are_deleted_with_their_files(market, history, limit, ke
         assert len(list(database.rows(Series.TRADES, "AAPL", 0, LAST_NS))) == len(kept)
 
 
+def test_a_date_far_in_the_future_deletes_no_day_early(market, history):
+    for date in (MONDAY, TUESDAY, "2041-01-07", "2041-01-08"):
+        market.trade(10, 100, f"{date} 10:00")
+    history.follow(market.batches)
+    limited = History(history.folder, kept_days=2).follow([])
+    assert list(limited.days()) == [TUESDAY, "2041-01-07", "2041-01-08"]
+
+
 def test_a_damaged_chunk_makes_no_file(market, history):
     history.follow(market.batches)
     with sqlite3.connect(history.folder / "days.db") as connection:

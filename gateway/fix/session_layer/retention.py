@@ -8,6 +8,7 @@ from collections.abc import Collection
 from pathlib import Path
 from typing import Final, Protocol
 
+from replicated_exchange.cluster.long_stops import kept_from_s
 from replicated_exchange.gateway.fix.session_layer.closed_files import (
     FOLDER_SUFFIX,
     files_of,
@@ -19,7 +20,6 @@ from replicated_exchange.protocols.fix import NS_PER_SECOND
 
 _ROUND_NS: Final = 60 * NS_PER_SECOND
 _LIST_EVERY_NS: Final = 3_600 * NS_PER_SECOND
-_DAY_S: Final = 86_400
 _STORES_PER_TICK: Final = 16
 """A store with work ends the tick, so clients wait for one file at most."""
 
@@ -76,7 +76,7 @@ class Retention:
             self._listed_ns = now_ns
         if self._left:
             path = self._left[-1]
-            before_s = now_ns // NS_PER_SECOND - settings.kept_days * _DAY_S
+            before_s = kept_from_s(now_ns // NS_PER_SECOND, settings.kept_days)
             old = [file for file in files_of(path) if file.closed_s < before_s]
             if old and all(session.store.path != path for session in sessions):  # it may be back
                 remove(path, old[0])

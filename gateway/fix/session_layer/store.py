@@ -58,6 +58,7 @@ from crc32c import crc32c
 
 from replicated_exchange import native
 from replicated_exchange.cluster.gaps import SHARD_NUMBERS
+from replicated_exchange.cluster.long_stops import kept_from_s
 from replicated_exchange.cluster.machine import system, write_behind
 from replicated_exchange.cluster.server.disk_reserve import RESERVE, new_file
 from replicated_exchange.cluster.server.small_files import is_missing_or_empty, write_file
@@ -90,6 +91,8 @@ __all__ = [
 
 FORMAT_VERSION = 4
 PROGRESS_FILE = "progress"
+DAY_FILE = "day-start"
+"""A ProgressFile whose number is the time at which the trading day has started."""
 FILE_BYTES = 16 << 20
 """A file is closed at this size, which therefore bounds what a start reads of a session."""
 _FIRST_VERSION = 2
@@ -447,7 +450,7 @@ class SessionStore:
         elif self._day < now_s // _DAY_S:
             self.skip_to(self.next_out)
             return True
-        return self._closed.remove_one(kept_days and now_s - kept_days * _DAY_S, needed_from)
+        return self._closed.remove_one(kept_days and kept_from_s(now_s, kept_days), needed_from)
 
     @property
     def first_seq(self) -> int:

@@ -12,6 +12,7 @@ import pytest
 from fix_script import ScriptPlayer
 from support.seeds import seeds
 
+from replicated_exchange.cluster.machine import system
 from replicated_exchange.gateway.fix.session_layer import store as store_module
 from replicated_exchange.gateway.fix.session_layer.store import (
     Numbering,
@@ -150,6 +151,16 @@ def test_a_store_of_many_files_equals_one_of_a_single_file(tmp_path, monkeypatch
             assert list(one.read_sent(first, last)) == list(many.read_sent(first, last))
             assert one.read_frames(first, last) == many.read_frames(first, last)
     assert len(closed_files(paths[1])) > 10
+
+
+def test_a_long_stop_makes_no_file_older(tmp_path, monkeypatch):
+    store, _ = aged(tmp_path / "s.store", 10)
+    now_s = store._now_s()
+    monkeypatch.setattr(system.current(), "long_stops", (now_s * 10**9, ()))
+    monkeypatch.setattr(store, "_now_s", lambda: now_s + 1_000 * 86_400)
+    while store.tidy(3, store.next_out):
+        pass
+    assert kept(store) == list(range(601, 1_001))
 
 
 def test_files_go_after_their_days_unless_the_client_has_not_had_them(tmp_path):

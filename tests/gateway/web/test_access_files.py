@@ -66,6 +66,15 @@ def test_a_line_is_kept_for_its_days_also_by_a_process_without_calls(tmp_path, f
     assert caplog.text.count("the access log is kept from") == 2
 
 
+def test_a_long_stop_makes_no_line_older(tmp_path, folder, monkeypatch):
+    series, start_ns = Series(folder, USERS, SMALL), NOON_NS + 1_000 * DAY_NS
+    write(series, NOON_NS)
+    monkeypatch.setattr(system.current(), "long_stops", (start_ns, ((NOON_NS, start_ns),)))
+    for days, left in (0, 1), (1, 1), (3, 0):
+        series.tidy(start_ns + days * DAY_NS)
+        assert len(found(tmp_path)) == left
+
+
 def test_a_flood_of_strangers_pushes_out_only_its_own_series_and_keeps_the_size(tmp_path, folder):
     users, others, chance = Series(folder, USERS, SMALL), Series(folder, OTHERS, SMALL), Random(1)
     write(users, NOON_NS)
