@@ -28,7 +28,7 @@ _NOTHING_DONE: Final = (50310000, 50310002, 50310003)
 """The codes with status 503 that state that the request has changed nothing
 (docs/connect/rest.md)."""
 _AMOUNTS: Final = ("price", "stopPrice", "trailAmount", "trailPercent")
-_CLOSED: Final = ("FILLED", "CANCELLED", "EXPIRED", "REJECTED")
+_CLOSED: Final = ("FILLED", "CANCELLED", "EXPIRED", "REJECTED", "UNKNOWN")
 
 Order = Mapping[str, Any]
 

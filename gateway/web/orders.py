@@ -56,7 +56,8 @@ ORDER_EVENTS: Final = ORDER_CHANGES - {int(EventKind.CANCEL_PENDING)}
 PENDING: Final = ord("A")
 """The status of an order that the exchange has not answered (FIX: Pending New)."""
 END_NOT_KEPT: Final = -1
-"""The reason of an order that has closed during events that this gateway never saw."""
+"""The reason of an order that has closed during events that this gateway never saw. The journal
+files it as canceled, but no answer may say so, because it may have been filled."""
 FILL_BUSTED: Final = -2
 """The reason of a filled order that counts as canceled, because it has lost a fill."""
 ADOPTED: Final = 1 << 61

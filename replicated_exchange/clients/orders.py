@@ -52,7 +52,8 @@ class Order:
     price: Decimal | None
     stop_price: Decimal | None
     status: str
-    """"open", "partially_filled", "filled", "canceled", "expired" or "rejected"."""
+    """"open", "partially_filled", "filled", "canceled", "expired" or "rejected". It is "unknown" if
+    the order has closed and the gateway has not seen how: it may have been filled."""
     filled: int
     average_price: Decimal | None
     reason: str

@@ -193,7 +193,7 @@ class Stream:
             except Rejected as refusal:
                 if refusal.code != NOT_FOUND:
                     raise
-                found = order.raw | {"status": "CANCELLED", "reason": "END_NOT_KEPT"}
+                found = order.raw | {"status": "UNKNOWN", "reason": "END_NOT_KEPT"}
             self._orders.take(found, overrules=True)
         self._orders.forget_closed()
         self._recent.clear()

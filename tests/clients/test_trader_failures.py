@@ -188,7 +188,7 @@ def test_a_trader_that_is_ahead_of_the_exchange_reports_the_loss_once(exchange, 
     exchange.advance(seconds=3)
     with pytest.raises(UpdatesLost, match="read orders, fills and positions again"):
         list(ann.updates(timeout=1))
-    assert (order.status, undone.status, undone.reason) == ("open", "canceled", "END_NOT_KEPT")
+    assert (order.status, undone.status, undone.reason) == ("open", "unknown", "END_NOT_KEPT")
     order.cancel()
     assert [each.event for each in ann.updates(timeout=1)] == ["canceled"]
 

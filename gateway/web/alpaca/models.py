@@ -22,7 +22,7 @@ from replicated_exchange.gateway.web.alpaca.assets import ASSET_CLASS
 from replicated_exchange.gateway.web.alpaca.ids import named_uuid, order_uuid
 from replicated_exchange.gateway.web.alpaca.parameters import Json, invalid
 from replicated_exchange.gateway.web.linked_orders import Exits
-from replicated_exchange.gateway.web.orders import Order
+from replicated_exchange.gateway.web.orders import END_NOT_KEPT, Order
 from replicated_exchange.gateway.web.trading import OrderChange, OrderRequest
 from replicated_exchange.matching.stop_orders import WHOLE_TRAIL
 from replicated_exchange.matching.types import OrderType, Side, TimeInForce
@@ -151,6 +151,8 @@ def side_name(side: int) -> str:
 def order_answer(order: Order, legs: Sequence[Order] = ()) -> Json:
     """One version of an order, with the other orders of its list if they are given."""
     status = "replaced" if order.replaced_by else STATUS_NAMES[order.status]
+    # Alpaca's status of an order that is "either filled or done for day".
+    status = "calculated" if order.reason == END_NOT_KEPT else status
     status = "held" if order.link and order.is_held else status
     status = "pending_cancel" if order.is_canceling and order.is_open else status
     submitted, updated = (

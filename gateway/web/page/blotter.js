@@ -21,7 +21,7 @@ import { shownTime, timeCell } from "./times.js";
 /** @type {Record<string, string>} */
 const STATUSES = {
   PENDING: "Pending", OPEN: "Open", PARTIALLY_FILLED: "Partly filled", FILLED: "Filled",
-  CANCELLED: "Cancelled", EXPIRED: "Expired", REJECTED: "Rejected",
+  CANCELLED: "Cancelled", EXPIRED: "Expired", REJECTED: "Rejected", UNKNOWN: "Closed, see trades",
 };
 
 /** @type {Record<string, string>} */

@@ -165,7 +165,8 @@ class OrderAnswer(Struct, omit_defaults=True, kw_only=True):
     its last event, whose number is `sequence`. `adopted`: this gateway has not seen the order's
     entry, and `timestamp` is when it first saw the order. `triggered`: the market has reached its
     stop price. `waitsFor` says why such an order has not traded yet. `book` is MIDPOINT, or absent
-    for the lit book."""
+    for the lit book. The `status` UNKNOWN means that the order has closed while this gateway missed
+    events, and may have more fills than `filledQty`."""
 
     orderId: str
     clientOrderId: str
@@ -175,7 +176,7 @@ class OrderAnswer(Struct, omit_defaults=True, kw_only=True):
     timeInForce: Annotated[str, _one_of(TimeName)]
     quantity: int
     price: str | None
-    status: Annotated[str, _one_of(StatusName)]
+    status: Annotated[str, _one_of(Literal[StatusName, "UNKNOWN"])]
     filledQty: int
     avgPrice: str
     timestamp: str
@@ -360,7 +361,7 @@ def answer_of(order: Order) -> OrderAnswer:
         timeInForce=TIME_NAMES.get(order.time_in_force) or str(order.time_in_force),
         quantity=order.quantity,
         price=price_text(price) if price > 0 else None,
-        status=STATUS_NAMES[status],
+        status="UNKNOWN" if order.reason == END_NOT_KEPT else STATUS_NAMES[status],
         filledQty=order.cum_qty,
         avgPrice=average_text(order.cum_value, order.cum_qty),
         timestamp=entered,

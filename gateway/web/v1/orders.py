@@ -22,7 +22,7 @@ from replicated_exchange.gateway.http.fields import (
 from replicated_exchange.gateway.web.journal_queries import ALL, LAST, OPEN, OrderFilter, Page, Span
 from replicated_exchange.gateway.web.linked_orders import Exits
 from replicated_exchange.gateway.web.order_entry import NotKnown, Unanswered
-from replicated_exchange.gateway.web.orders import PENDING, Order
+from replicated_exchange.gateway.web.orders import END_NOT_KEPT, PENDING, Order
 from replicated_exchange.gateway.web.sources import OrderSources
 from replicated_exchange.gateway.web.trading import Closed, OrderRequest, Trading, no_such_order
 from replicated_exchange.gateway.web.trading import OrderChange as NewValues
@@ -240,7 +240,8 @@ class OrderHandlers:
         except Unanswered as unanswered:
             return await self._pending(account, key, unanswered)
         except Closed as closed:
-            if (order := closed.order).status != OrdStatus.CANCELED:
+            order = closed.order
+            if order.status != OrdStatus.CANCELED or order.reason == END_NOT_KEPT:
                 raise
         return Answer(answer_of(order))
 

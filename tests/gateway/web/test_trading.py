@@ -10,12 +10,15 @@ import pytest
 from order_lab import BID, OPEN_ALL, in_lab, over_fix
 
 from replicated_exchange.cluster.client import ConnectionState
+from replicated_exchange.cluster.machine import system
 from replicated_exchange.gateway.http.errors import ApiError, Code
 from replicated_exchange.gateway.web import order_entry
+from replicated_exchange.gateway.web.alpaca.models import order_answer
 from replicated_exchange.gateway.web.journal_queries import OPEN, OrderFilter, Span
 from replicated_exchange.gateway.web.order_entry import NotKnown, NotSent, Unanswered
 from replicated_exchange.gateway.web.orders import END_NOT_KEPT, FILL_BUSTED, PENDING
 from replicated_exchange.gateway.web.trading import Closed, OrderChange
+from replicated_exchange.gateway.web.v1.models import answer_of
 from replicated_exchange.gateway.web.v1.stream import order_update
 from replicated_exchange.matching.types import BUY, MARKET, SELL, OrderType, TimeInForce
 from replicated_exchange.oms.commands import (
@@ -438,6 +441,14 @@ def test_a_gateway_whose_next_events_are_deleted_keeps_its_rows_and_corrects_ope
             (2, True, 3, 0, False),
             (3, True, 0, 0, False),
             (5, True, 0, 0, True),
+        ]
+        assert [answer_of(o).status for o in orders[:3]] == ["UNKNOWN", "PARTIALLY_FILLED", "OPEN"]
+        own = (await gateway.trading.enter("ACC1", BID, None)).order
+        canceled = await gateway.trading.cancel("ACC1", own.key)
+        assert answer_of(canceled).status == "CANCELLED"
+        assert [order_answer(o)["status"] for o in (orders[0], canceled)] == [
+            "calculated",
+            "canceled",
         ]
 
     in_lab(tmp_path, test)
