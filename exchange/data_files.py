@@ -209,6 +209,12 @@ KINDS: Final = (
         *_SESSIONS,
     ),
     Kind(
+        "when a FIX gateway's trading day has started",
+        tuple(f"{folder}/day-start" for folder in _FIX),
+        Format.UNCHECKED,
+        *_SESSIONS,
+    ),
+    Kind(
         "which reports FIX clients have received",
         tuple(f"{folder}/receipts" for folder in _FIX),
         Format.UNCHECKED,

@@ -33,6 +33,7 @@ from __future__ import annotations
 import dataclasses
 from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable, Collection, Mapping
+from contextlib import closing
 from functools import partial
 from operator import attrgetter
 from pathlib import Path
@@ -100,6 +101,7 @@ from replicated_exchange.gateway.fix.session_layer.settings import (
     FixSessionSettings,
 )
 from replicated_exchange.gateway.fix.session_layer.store import (
+    DAY_FILE,
     PROGRESS_FILE,
     ProgressFile,
     SessionStore,
@@ -127,6 +129,7 @@ from replicated_exchange.protocols.fix import (
     UtcTimestampCache,
     encode_body,
     format_utc_timestamp,
+    parse_utc_timestamp,
 )
 
 logger = system.logger(__name__)
@@ -361,6 +364,10 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
         make_folder(settings.data_dir)
         self.progress = ProgressFile(settings.data_dir / PROGRESS_FILE, sync=settings.store_sync)
         self._started_at = self.last_event_seq = self.progress.event_seq
+        self._day_began_ns = 0
+        if (settings.data_dir / DAY_FILE).exists():
+            with closing(ProgressFile(settings.data_dir / DAY_FILE)) as file:
+                self._day_began_ns = file.event_seq
         self.receipts = ReceiptFile(settings.data_dir, sync=settings.store_sync)
         self.receipt_ns = 0
         """A client with new reports is asked for a receipt this often; 0: never."""
@@ -405,6 +412,8 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
                 self.sessions[comp_id] = self.backend.session_class(
                     client, settings, stores[comp_id], self.counters, self.receipts.of(comp_id)
                 )
+                if began_ns := self._day_began_ns:
+                    self.sessions[comp_id].begin_trading_day(format_utc_timestamp(began_ns))
             self.sessions[comp_id].settings = client
         self.audience = self._audience = audience_of(
             (self.sessions[name], self.backend.owners(each))
@@ -412,6 +421,15 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
         )
         if self.recorder is not None:
             self.recorder.on_clients_changed()
+
+    def begin_trading_day(self, session: ClientSession, transact_time: str) -> None:
+        """Start a session's trading day. The time is stored, because a restarted gateway does not
+        read this event again."""
+        session.begin_trading_day(transact_time)
+        if (began_ns := parse_utc_timestamp(transact_time) or 0) > self._day_began_ns:
+            path, self._day_began_ns = self.settings.data_dir / DAY_FILE, began_ns
+            with closing(ProgressFile(path, sync=self.settings.store_sync)) as file:
+                file.write(began_ns)
 
     def _open_store(self, comp_id: str) -> SessionStore:
         path = store_path(self.settings.data_dir, comp_id)

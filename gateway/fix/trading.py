@@ -228,7 +228,7 @@ class Trading(Backend):
             if kind in LISTED_KINDS and (next_page := session.listings.count(event)):
                 self._entry.backend.queue_of(seq).submit(next_page)
         elif kind == _TRADING_DAY_STARTED:
-            session.begin_trading_day(times.transact)
+            self._entry.begin_trading_day(session, times.transact)
         elif kind == _SESSION_RESTORED:
             self._entry.on_restore(session, event)
         elif kind == _SESSION_REMOVED and session.fix.state is SessionState.ACTIVE:

@@ -101,7 +101,7 @@ class Lookup:
     async def use_today(self, account: str, name: str) -> Use | None:
         """How the account has used a name on this trading day, without asking the exchange. An
         order that was open when the day started has kept its name, and that of its entry."""
-        use = await self._use(account, name)
+        use = await self.last_use(account, name)
         if use is None or use.seq > self._journal.day_seq:
             return use
         order = await self.known(account, use.key)
@@ -152,7 +152,7 @@ class Lookup:
         """The last version that had this client order ID, also on an earlier day."""
 
         async def find() -> Order | None:
-            use = await self._use(account, name)
+            use = await self.last_use(account, name)
             order = None if use is None else await self.known(account, use.key)
             if use is None or order is None or order.client_id == name:
                 return order
@@ -260,7 +260,8 @@ class Lookup:
             await self._entry.catch_up(account)  # which raises NotKnown
         return page
 
-    async def _use(self, account: str, name: str) -> Use | None:
+    async def last_use(self, account: str, name: str) -> Use | None:
+        """The latest use of a name on any day, without asking the exchange."""
         return await self._journal.read(
             account, lambda file: queries.use_of_name(file, account, name)
         )

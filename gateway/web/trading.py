@@ -2,7 +2,8 @@
 
 The state machine decides every request, from the client's values alone. It also decides whether a
 client order ID was used before. The journal then has the first result, which a copy gets again.
-A new day frees the IDs, so the journal alone recognizes a copy that comes just after its start.
+A new day frees the IDs, so the journal alone recognizes a copy that comes just after its start, or
+that states when it was first sent.
 """
 
 from __future__ import annotations
@@ -77,6 +78,8 @@ _RETURNED: Final = int(EventKind.ORDER_STATUS_REPORTED)
 _BY_PERCENT: Final = int(Instruction.TRAIL_PERCENT)
 _OTHERS_KEPT: Final = ((1 << KEPT) - 1 - _BY_PERCENT) << KEPT
 _POLL_S: Final = 0.05
+_RECENT_NS: Final = REPEAT_NS // 5
+"""A younger copy is recognized without its time. The rest of REPEAT_NS allows for wrong clocks."""
 _SAME_NAME: Final = "send it again with the client order ID {name}"
 _WITHOUT_NAME: Final[dict[int, str]] = {
     CommandKind.ENTER_ORDER: _SAME_NAME,
@@ -111,6 +114,8 @@ class OrderRequest(NamedTuple):
     notional: int = 0
     """If not 0, the exchange derives the quantity from this amount."""
     exits: Exits | None = None
+    first_sent_ns: int | None = None
+    """When the client has first sent this request, by its own clock."""
 
 
 class OrderChange(NamedTuple):
@@ -184,6 +189,8 @@ class Trading:
             memo = with_notional(memo, wanted.notional)
             command = EnterNotionalOrder(*head, wanted.notional, wanted.price, terms, memo, 0)
         is_same = partial(_is_same_order, wanted)
+        if old := await self._entered_since(account, own, wanted.first_sent_ns, is_same):
+            return old
         request = await self._send(command, own, is_same if name else None)
         return self._entered(account, request) or await self._entered_before(
             account, own, request, is_same
@@ -210,6 +217,8 @@ class Trading:
         def is_same(first: Any) -> bool:
             return _is_same_order(wanted, first) and Link(*first.link).list_id == list_id
 
+        if old := await self._entered_since(account, name, wanted.first_sent_ns, is_same):
+            return old
         head = int(CommandKind.ENTER_LINKED_ORDERS), web_session(account), 0, list_id
         command = EnterLinkedOrders(*head, int(exits.order_class), legs, 0)
         self.entry.on_changes.append(collect)
@@ -233,6 +242,7 @@ class Trading:
         side: int = 0,
         time_in_force: int = DAY,
         memo: bytes = b"",
+        first_sent_ns: int | None = None,
     ) -> Entered:
         """Enter a market order that cannot take a position past zero. The values are those of
         oms.commands.ClosePosition; without quantity and percent it is for the whole position."""
@@ -248,6 +258,8 @@ class Trading:
             is_of_kind = kind == (symbol, MARKET, time_in_force)
             return is_of_kind and side in (0, first.side) and quantity in (0, first.quantity)
 
+        if old := await self._entered_since(account, own, first_sent_ns, is_same):
+            return old
         request = await self._send(command, own, is_same if name else None)
         return self._entered(account, request) or await self._entered_before(
             account, own, request, is_same
@@ -267,6 +279,25 @@ class Trading:
         is_accepted = first.event[0] == ACCEPTED
         return Entered(order, first.order, True) if order and is_accepted else None
 
+    async def _entered_since(
+        self, account: str, name: str, first_sent_ns: int | None, is_same: IsSame
+    ) -> Entered | None:
+        """The first result of an old request, on whichever day. None if the request is to be sent.
+        A recent request does not wait here, so it keeps its place among those of its stream."""
+        if first_sent_ns is None or system.time_ns() < first_sent_ns + _RECENT_NS:
+            return None
+        await self.entry.catch_up(account)
+        if (use := await self.lookup.last_use(account, name)) is not None:
+            allowed_ns = REPEAT_NS if is_same(decode(use.event)) else 0
+            if first_sent_ns < use.time_ns + allowed_ns:
+                return await self._result_of(account, name, use, None, is_same)
+        if self.entry.journal.may_lack(first_sent_ns):
+            raise NotKnown(
+                "this gateway lacks events from the time of firstSent, so the request was not "
+                "sent: send it to another gateway, or check the account's orders"
+            )
+        return None
+
     async def _entered_before(
         self, account: str, name: str, request: Request | None, is_same: IsSame
     ) -> Entered:
@@ -278,6 +309,11 @@ class Trading:
                 if own.event[0] == REJECTED:
                     raise rejected(decode(own.event), own.order.order_id)
             return _entered_long_ago(account, name, request, is_same)
+        return await self._result_of(account, name, use, request, is_same)
+
+    async def _result_of(
+        self, account: str, name: str, use: Use, request: Request | None, is_same: IsSame
+    ) -> Entered:
         first, order = decode(use.event), await self.lookup.known(account, use.key)
         if order is None or order.entered_seq != use.seq or not is_same(first):
             raise name_used(name)

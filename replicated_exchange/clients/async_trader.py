@@ -8,7 +8,7 @@ import re
 import ssl
 from collections.abc import AsyncGenerator, Callable, Mapping, Sequence
 from contextlib import suppress
-from datetime import datetime
+from datetime import UTC, datetime
 from decimal import Decimal
 from functools import reduce
 from pathlib import Path
@@ -16,7 +16,13 @@ from typing import Any, Final, Self, TypeVar, Unpack
 from urllib.parse import quote
 
 from replicated_exchange.clients import values
-from replicated_exchange.clients.errors import ExchangeError, Rejected, Unavailable, UpdatesLost
+from replicated_exchange.clients.errors import (
+    ExchangeError,
+    OutcomeUnknown,
+    Rejected,
+    Unavailable,
+    UpdatesLost,
+)
 from replicated_exchange.clients.frames import BySymbol, Rows
 from replicated_exchange.clients.gateways import Gateways
 from replicated_exchange.clients.order_fields import (
@@ -81,6 +87,9 @@ class AsyncTrader:
         self._handed_out: int | str = 0
         """The position at which `updates()` continues."""
         self._reported_loss: UpdatesLost | None = None
+        self._in_doubt: dict[str, tuple[Json, int | str, str]] = {}
+        """By client order ID, the orders that have raised OutcomeUnknown: the request, and the
+        position and the time at which it was first sent."""
 
     async def start(self) -> Self:
         """Check the key, and follow the account's orders. Raises Rejected and Unavailable."""
@@ -226,6 +235,7 @@ class AsyncTrader:
         for found in (await self._gateways.ask("GET", "/v1/orders", query))["orders"]:
             if found["status"] == "PENDING":
                 raise Unavailable(f"order {client_order_id!r} is pending: ask again later")
+            self._in_doubt.pop(found["clientOrderId"], None)
             return self._orders.take(found)
         raise Rejected(f"no order of today has the client order ID {client_order_id!r}", NOT_FOUND)
 
@@ -382,7 +392,12 @@ class AsyncTrader:
     # ---- internal ----
 
     async def _enter(self, body: Json) -> Order:
-        name, before = body.setdefault("clientOrderId", _new_id()), self._stream.position
+        name = body.setdefault("clientOrderId", _new_id())
+        first = self._in_doubt.get(name)
+        is_copy = first is not None and first[0] == body
+        if first is None or not is_copy:
+            first = body, self._stream.position, system.now(UTC).isoformat()
+        _, before, sent = first
 
         async def find_order() -> Json | None:
             """A client order ID is free again on the next trading day, so a copy alone could
@@ -394,7 +409,18 @@ class AsyncTrader:
                     return found if is_ours else None
             return None
 
-        answer = await self._gateways.ask("POST", "/v1/orders", None, body, find_order)
+        try:
+            answer = await self._gateways.ask(
+                "POST", "/v1/orders", None, body, find_order, first_sent=sent, is_in_doubt=is_copy
+            )
+        except OutcomeUnknown:
+            self._in_doubt[name] = first
+            raise
+        except Rejected:
+            if is_copy:
+                self._in_doubt.pop(name, None)
+            raise
+        self._in_doubt.pop(name, None)
         return await self._answered(answer)
 
     async def _answered(self, answer: Json) -> Order:

@@ -26,6 +26,7 @@ _FIRST_PAUSE_S: Final = 0.05
 _LONGEST_PAUSE_S: Final = 1.0
 _SEQUENCE: Final = "Exchange-Sequence"
 _CHANGED_NOTHING: Final = (50310000, 50310001, 50310002, 50310003)
+_INVALID: Final = 40010001
 _NOT_ADMITTED: Final = 40110000
 
 
@@ -175,11 +176,15 @@ class Gateways:
         query: Mapping[str, str | int | None] | None = None,
         body: Json | None = None,
         find_result: Callable[[], Awaitable[Json | None]] | None = None,
+        *,
+        first_sent: str = "",
+        is_in_doubt: bool = False,
     ) -> Json:
         """The answer to a request that may be sent twice. After an attempt that may have taken
-        effect, `find_result` is asked first. Raises Rejected, Unavailable and OutcomeUnknown."""
+        effect, `find_result` is asked first, and the copy states `first_sent`. `is_in_doubt`: an
+        earlier call has made such an attempt. Raises Rejected, Unavailable and OutcomeUnknown."""
         given = {name: value for name, value in (query or {}).items() if value is not None}
-        problem, is_in_doubt, waits = "the gateway has not answered", False, pauses()
+        problem, waits = "the gateway has not answered", pauses()
         url = self.url
         try:
             async with asyncio.timeout(self.timeout_s):
@@ -187,9 +192,14 @@ class Gateways:
                     if is_in_doubt and find_result and (found := await find_result()):
                         return found
                     url, was_in_doubt, is_in_doubt = self.url, is_in_doubt, method != "GET"
+                    is_dated = was_in_doubt and first_sent
+                    sent = {**(body or {}), "firstSent": first_sent} if is_dated else body
                     try:
-                        return await self._attempt(url, method, path, given, body)
+                        return await self._attempt(url, method, path, given, sent)
                     except Rejected as refusal:
+                        if is_dated and refusal.code == _INVALID and "firstSent" in str(refusal):
+                            first_sent = ""  # a gateway of release 0.4 does not know the field
+                            continue
                         is_in_doubt = was_in_doubt and refusal.code == _NOT_ADMITTED
                         raise
                     except _Again as again:

@@ -24,6 +24,7 @@ from replicated_exchange import (
     UpdatesLost,
     connect,
 )
+from replicated_exchange.clients import async_trader
 from replicated_exchange.clients.gateways import OrderSocket
 from replicated_exchange.cluster.server.http_library import aiohttp
 from replicated_exchange.exchange.certificates import AUTHORITY, MEMBERS, make_certificates
@@ -120,6 +121,47 @@ def test_a_copy_on_the_next_day_is_no_second_order(monkeypatch):
         lost = lose_next_answer(monkeypatch, "POST", next_day)
         assert ann.buy("AAPL", 10, 100).filled == 10
         assert (len(lost), ann.position("AAPL")) == (1, 10)
+
+
+@pytest.mark.parametrize("knows_the_field", [True, False])
+def test_a_repeat_after_an_unknown_outcome_is_safe_on_the_next_day(
+    exchange, ann, bob, monkeypatch, knows_the_field
+):
+    """Either the gateway finds the first order by its time, or the trader among its orders."""
+    ask, dated = OrderSocket.ask, []
+
+    async def never_answered(socket, request):
+        await ask(socket, request)
+        await asyncio.Event().wait()
+
+    async def passed_on(socket, request):
+        dated.append("firstSent" in request["order"])
+        if dated[-1] and not knows_the_field:
+            request = request | {"order": request["order"] | {"firstSentOfLater": 1}}
+        return await ask(socket, request)
+
+    async def lost(*_):
+        await asyncio.Event().wait()
+
+    bob.sell("AAPL", 100, 100, time_in_force="gtc")
+    ann._core._gateways.timeout_s = 5
+    for name, attempt in ("1", never_answered), ("2", lost):
+        monkeypatch.setattr(OrderSocket, "ask", attempt)
+        ann._core._gateways.url = ann._core._gateways.socket.url
+        with pytest.raises(OutcomeUnknown):
+            ann.buy("AAPL", 10, 100, client_order_id=name)
+    ann._core._gateways.url = ann._core._gateways.socket.url
+    monkeypatch.setattr(OrderSocket, "ask", passed_on)
+    exchange.run("market", "end-day")
+    exchange.advance(seconds=310)
+    exchange.run("market", "open")
+    if knows_the_field:  # the first order is no longer on the page that the trader reads
+        monkeypatch.setattr(async_trader, "_PAGE", 1)
+        ann.buy("AAPL", 1, 99)
+    for name, shares in ("1", 10), ("2", 20), ("1", 30):
+        assert ann.buy("AAPL", 10, 100, client_order_id=name).filled == 10
+        assert ann.position("AAPL") == shares
+    assert dated == ([False, True, True, False] if knows_the_field else [True, False, False])
 
 
 def test_updates_are_neither_lost_nor_doubled_through_kills(exchange, ann, bob):

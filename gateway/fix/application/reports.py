@@ -467,11 +467,12 @@ def _no_order(asked: OrderFields, at: _Occasion, name: str, more: str) -> str:
 def _status_reported(event: Event, at: _Occasion) -> Message:
     order = OrderStatusReported(*event)
     name = order.cl_ord_id
+    note = at.notes.take(f"D{name}")
     if order.order_id:
         more = terms_text(order.terms, at.dialect) + _waiting_exit(order, at.dialect)
         body = _status(event, at, more)
     else:
-        text = f"ClOrdID(11) {name} matches no order that this session can still query"
+        text = note or f"ClOrdID(11) {name} matches no order that this session can still query"
         body = _no_order(order, at, name, f"103=5\x0158={text}\x01")
     request_id = at.notes.take(f"I{name}")
     return EXECUTION_REPORT, f"{body}790={request_id}\x01" if request_id else body
@@ -544,8 +545,9 @@ _OTHER, _UNKNOWN_ID = 0, 1  # BusinessRejectReason(380)
 def _list_status(event: Event, at: _Occasion) -> Message:
     """A repeated ListID(66) gets the status of the first list, which may still be open."""
     listed = ListReported(*event)
+    note = at.notes.take(f"E{listed.list_id}")
     if not listed.orders:
-        return _unknown_list(listed)
+        return _unknown_list(listed, note)
     members = [ListMember(*each) for each in listed.orders]
     live, text = [each for each in members if each.leaves_qty], ""
     if live:
@@ -579,13 +581,15 @@ def _list_member(order: ListMember, dialect: Dialect) -> str:
     )
 
 
-def _unknown_list(listed: ListReported) -> Message:
+def _unknown_list(listed: ListReported, note: str | None) -> Message:
     """BusinessMessageReject(j), because a ListStatus(N) needs at least one order."""
     msg_type, reason = "M" if listed.occasion == ListOccasion.QUERIED else "K", _UNKNOWN_ID
     text = f"ListID(66) {listed.list_id} matches no open or recent list of this session"
     if listed.occasion == ListOccasion.REPEATED:
         msg_type, reason = "E", _OTHER
         text = reject_text(RejectReason.DUPLICATE_LIST_ID, Facts(listed.list_id))
+    elif note:
+        msg_type, text = "E", note
     head = f"45={listed.msg_seq_num}\x01372={msg_type}\x01379={listed.list_id}\x01"
     return "j", f"{head}380={reason}\x0158={text}\x01"
 

@@ -208,6 +208,10 @@ _LIMITED: Final = (int(OrderType.LIMIT), int(OrderType.STOP_LIMIT))
 _DAY: Final = int(TimeInForce.DAY)
 _AT_THE_CLOSE: Final = int(TimeInForce.AT_THE_CLOSE)
 _PARTY_ROLE: Final = frozenset({452})
+_OF_AN_EARLIER_DAY: Final = (
+    "TransactTime(60) is before this trading day, so this copy was not entered. The first order "
+    "may have traded: check the reports of its day before you send a new order"
+)
 _LONG_PARTIES: Final = Refusal(OTHER_REASON, "The parties are too long: send fewer or shorter ones")
 
 Asked: TypeAlias = tuple[tuple[int, int, int, int, int], Terms | None]
@@ -225,6 +229,9 @@ def enter(message: FixMessage, seq: int, now: str, sender: Sender) -> Outcome:
     # An oms.commands.EnterOrder; a plain tuple is faster to build.
     command = (_ENTER, sender.session, seq, account, get(11) or "", get(55) or "", *order)
     if message.has_any(_IN_THE_MEMO) and (memo := _memo_of_order(message, message)):
+        if _is_of_an_earlier_day(message, sender):
+            sender.notes.add(f"D{get(11)}", _OF_AN_EARLIER_DAY)
+            return query(message, seq, now, sender)
         if len(memo) > LONGEST_FIX_MEMO:
             text = (
                 f"The capacity and the parties take {len(memo):,} bytes, and at most "
@@ -256,6 +263,9 @@ def enter_list(message: FixMessage, seq: int, now: str, sender: Sender) -> Outco
         order, terms = asked
         names = name, entry.get(1) or sender.account, entry.get(55) or ""
         legs.append(Leg(*names, *order, tuple(terms or ()), memo))
+    if _is_of_an_earlier_day(message, sender):
+        sender.notes.add(f"E{message.get(66)}", _OF_AN_EARLIER_DAY)
+        return query_list(message, seq, now, sender)
     head = int(CommandKind.ENTER_LINKED_ORDERS), sender.session, seq, message.get(66) or ""
     if message.get(_POSS_RESEND) == "Y":
         sender.notes.copies.update(dict.fromkeys((leg.cl_ord_id for leg in legs), seq))
@@ -341,6 +351,15 @@ def _asked(message: FixMessage, now: str, sender: Sender, default_time: int) -> 
     elif (price := parse_fix_price(price_text)) is None:
         return Refusal(OTHER_REASON, f"Price(44) {price_text[:40]} is not {A_PRICE}")
     return (side, order_type, time_in_force, quantity, price), terms
+
+
+def _is_of_an_earlier_day(message: FixMessage, sender: Sender) -> bool:
+    """Whether a copy was first sent before this trading day, which has freed its ID. It is answered
+    as a status request, so an order that is still known is not reported as rejected."""
+    if "Y" not in (message.get(_POSS_RESEND), message.get(_POSS_DUP_FLAG)):
+        return False
+    first_sent_ns = parse_utc_timestamp(message.get(60) or "")
+    return first_sent_ns is not None and first_sent_ns < sender.day_began_ns
 
 
 def _refusal_of_age(message: FixMessage, now: str, sender: Sender) -> Refusal | None:

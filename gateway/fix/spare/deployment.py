@@ -47,7 +47,7 @@ class WithSpare(Deployment):
         self._outage = OutageMonitor()
         for name, session in entry.sessions.items():
             if began_ns := inherited.days_began_ns.get(name):
-                session.begin_trading_day(format_utc_timestamp(began_ns))
+                entry.begin_trading_day(session, format_utc_timestamp(began_ns))
 
     def before_events(self) -> None:
         options = client_options(self.entry)

@@ -13,6 +13,8 @@ import { mayTrade, store } from "./state.js";
 
 const SHOW_MS = 40;
 const EVENTS_KEPT = 20_000;
+/** A gateway recognizes a younger copy without `firstSent`, which older gateways refuse. */
+const RECENT_MS = 60_000;
 const ASK_AGAIN_MS = 2_000;
 const UNCOVERED = ["BUYING_POWER", "RISK_LIMIT", "TRADE_THROUGH"];
 const TERMS = ["book", "displayQuantity", "displayRange", "minQuantity", "hidden", "postOnly", "allOrNone", "routable", "peg", "pegOffset", "expireTime", "trailPercent"];
@@ -147,8 +149,11 @@ export class Orders {
       this._show();
     };
     this._sent.add(name);
+    // A computer that sleeps between two attempts may wake up on the next trading day.
+    const firstSent = new Date();
+    const attempt = { toJSON: () => (Date.now() - firstSent.getTime() < RECENT_MS ? body : { ...body, firstSent }) };
     try {
-      const found = await request("POST", "/v1/orders", body, wait);
+      const found = await request("POST", "/v1/orders", attempt, wait);
       if (found.status !== "PENDING") return this._take(found);
     } catch (error) {
       if (!(error instanceof Refusal && error.isInDoubt) || isLoggedOut(error)) {

@@ -89,12 +89,17 @@ class PartitionedTrading(Trading):
         side: int = 0,
         time_in_force: int = DAY,
         memo: bytes = b"",
+        first_sent_ns: int | None = None,
     ) -> Entered:
         link, values = await self._links.find(symbol), (account, symbol, quantity, percent, name)
         await self._links.require_aware(link)
         with self._using(link, account, name):
             return await link.trading.close_position(
-                *values, side=side, time_in_force=time_in_force, memo=memo
+                *values,
+                side=side,
+                time_in_force=time_in_force,
+                memo=memo,
+                first_sent_ns=first_sent_ns,
             )
 
     async def change(

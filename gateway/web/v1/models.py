@@ -103,7 +103,9 @@ class NewOrder(Struct, forbid_unknown_fields=True, kw_only=True):
     `reduceOnly` is rejected if it could take the position past zero. It has either a `quantity` or
     a `notional` amount. With `takeProfit` and `stopLoss` it is the entry of a BRACKET, and with one
     of them that of an OTO. An OCO is a LIMIT order with `orderClass` and `stopLoss`. With `book`
-    MIDPOINT it is not displayed, and meets only such orders, at the midpoint of the lit book."""
+    MIDPOINT it is not displayed, and meets only such orders, at the midpoint of the lit book.
+    `firstSent` is the time of the first attempt with this `clientOrderId`, and makes a retry safe
+    on a later trading day."""
 
     symbol: Symbol
     side: SideName
@@ -134,6 +136,7 @@ class NewOrder(Struct, forbid_unknown_fields=True, kw_only=True):
     takeProfit: TakeProfit | None = None
     stopLoss: StopLoss | None = None
     book: BookName = "LIT"
+    firstSent: TimeText | None = None
 
 
 class OrderChange(Struct, forbid_unknown_fields=True, kw_only=True):

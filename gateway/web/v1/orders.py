@@ -69,6 +69,7 @@ _PLAIN: Final = (
     "timeInForce",
     "clientOrderId",
     "reduceOnly",
+    "firstSent",
 )
 _TERMS: Final = [each for each in structs.fields(NewOrder) if each.name not in _PLAIN]
 _given_terms: Final = attrgetter(*(each.name for each in _TERMS))
@@ -159,6 +160,7 @@ class OrderHandlers:
                     side=wanted.side,
                     time_in_force=wanted.time_in_force,
                     memo=memo,
+                    first_sent_ns=wanted.first_sent_ns,
                 )
             else:
                 entered = await self._trading.enter(account, wanted, name, memo)
@@ -297,6 +299,7 @@ def request_of(asked: NewOrder) -> OrderRequest:
         terms,
         notional=notional,
         exits=exits,
+        first_sent_ns=None if asked.firstSent is None else _first_sent_ns(asked),
     )
     if asked.reduceOnly and (
         wanted.order_type != MARKET or wanted.price or any(terms) or exits or not shares
@@ -307,6 +310,12 @@ def request_of(asked: NewOrder) -> OrderRequest:
             "other terms",
         )
     return wanted
+
+
+def _first_sent_ns(asked: NewOrder) -> int:
+    if asked.clientOrderId is None:
+        raise ApiError(Code.INVALID_FIELD, "firstSent needs a clientOrderId")
+    return time_parameter("firstSent", asked.firstSent, 0)
 
 
 def _notional_of(asked: NewOrder) -> int:

@@ -165,6 +165,44 @@ def test_names_are_free_on_the_next_day_unless_their_order_is_open(tmp_path):
     in_lab(tmp_path, test)
 
 
+@pytest.mark.parametrize("is_behind", [False, True])
+def test_a_copy_that_states_its_time_enters_no_second_order_on_a_later_day(
+    tmp_path, monkeypatch, is_behind
+):
+    async def test(lab):
+        monkeypatch.setattr(system, "time_ns", lambda: lab.now_ns)
+        one, two = await lab.start(), await lab.start("two")
+        two.client.is_behind = is_behind
+        await one.trading.enter("ACC1", ASK, "2")
+        dated = BID._replace(first_sent_ns=lab.now_ns + 10**9)  # the client's clock is ahead
+        first = await one.trading.enter("ACC1", dated, "1")
+        lab.next_day(night_s=3_600)
+        copy = await after_some_turns(two, two.trading.enter("ACC1", dated, "1"))
+        assert (copy.is_new, copy.order.key) == (False, first.order.key)
+        assert (await two.trading.enter("ACC1", dated, "2")).is_new, "it had never arrived"
+        today = BID._replace(first_sent_ns=lab.now_ns - 120 * 10**9)
+        assert (await two.trading.enter("ACC1", today, "1")).is_new
+
+    in_lab(tmp_path, test)
+
+
+def test_a_gateway_with_a_gap_enters_no_copy_from_that_time(tmp_path, monkeypatch):
+    async def test(lab):
+        monkeypatch.setattr(system, "time_ns", lambda: lab.now_ns)
+        dated = BID._replace(first_sent_ns=lab.now_ns)
+        await (await lab.start()).trading.enter("ACC1", dated, "1")
+        lab.next_day(night_s=3_600)
+        lab.nodes.delete_events()
+        new = await lab.start("new")
+        with pytest.raises(NotKnown, match="lacks events"):
+            await new.trading.enter("ACC1", dated, "1")
+        lab.now_ns += 600 * 10**9
+        later = BID._replace(first_sent_ns=lab.now_ns - 120 * 10**9)
+        assert (await new.trading.enter("ACC1", later, "1")).is_new
+
+    in_lab(tmp_path, test)
+
+
 @pytest.mark.parametrize("where", ["same", "restarted", "killed", "new"])
 def test_a_renamed_order_keeps_the_name_of_its_entry_while_it_is_open(tmp_path, where):
     async def test(lab):
