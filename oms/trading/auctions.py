@@ -363,7 +363,7 @@ def _trade(turn: StageRun) -> Stages:
             trading.report_fill(order, order.leaves_qty, quantity, price, match_number, liquidity)
         note_trade(state, listing, buyer, seller, quantity, price)
         if state.stop_edges.reaches:
-            stop_reach.note_trade(state, listing, buyer, seller, price)
+            stop_reach.note_trade(state, listing, buyer, seller, quantity, price)
         for order, shown_qty in zip(parties, shown, strict=True):
             if shown_qty:
                 fields = order.order_reference_number, shown_qty, price, match_number

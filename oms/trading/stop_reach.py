@@ -1,4 +1,4 @@
-"""How far one account can lead waiting stop-losses. See docs/rules/orders.md, "The reach".
+"""How far one firm can lead waiting stop-losses. See docs/rules/orders.md, "The reach".
 
 An auction protects them only if somebody else watches it. So they stay within three bands of the
 price at which they started to wait, or of a later one that the market has confirmed.
@@ -43,11 +43,17 @@ def start_call(state: ExchangeState, listing: Listing) -> None:
 
 
 def note_trade(
-    state: ExchangeState, listing: Listing, one: Order, other: Order, price: int
+    state: ExchangeState, listing: Listing, one: Order, other: Order, quantity: int, price: int
 ) -> None:
-    """A trade confirms its price if two accounts have chosen to make it."""
+    """A trade confirms its price if two firms have chosen to make it. On an exchange with one firm,
+    two accounts must have traded the value that counts for a mark."""
     is_forced = any(is_triggered_stop_loss(each) or is_liquidation(each) for each in (one, other))
-    if one.account != other.account and not is_forced:
+    if len(state.accounts_of) > 1:
+        is_market = state.accounts[one.account].firm != state.accounts[other.account].firm
+    else:
+        is_large = quantity * listing.mark_price >= state.mark_rules.min_value
+        is_market = is_large and one.account != other.account
+    if is_market and not is_forced:
         confirm(state, listing, price)
 
 

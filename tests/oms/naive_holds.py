@@ -213,7 +213,7 @@ class NaiveHolds:
     def note_for_marks(self, one, other, quantity, price):
         """Before the trade becomes the last price. Until its events are booked, a draft of its
         entries counts for the orders that take turns in the same command."""
-        self.note_for_reach(one, other, price)
+        self.note_for_reach(one, other, quantity, price)
         if self.revalue is not None:
             for order in (one, other):
                 whose = {"account": order["account"], "symbol": order["symbol"], "day": self.days}

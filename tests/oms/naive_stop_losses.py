@@ -33,9 +33,14 @@ class NaiveStopLosses:
         if not self.instruments[symbol]["luld"]:
             self.stop_reach(symbol).setdefault(buys, self.bands_from(symbol, buys, edge, 2))
 
-    def note_for_reach(self, one, other, price):
+    def note_for_reach(self, one, other, quantity, price):
         symbol = one["symbol"]
         if one["account"] == other["account"] or self.may_wait(one) or self.may_wait(other):
+            return
+        if len({each["firm"] for each in self.accounts.values()}) > 1:
+            if not self.are_two_firms(one["account"], other["account"]):
+                return
+        elif quantity * self.instruments[symbol]["mark"] < 1_000_0000:
             return
         if self.stop_reach(symbol) and (
             self.is_at_band(symbol) or any(self.first_waiting(symbol, b) for b in (True, False))

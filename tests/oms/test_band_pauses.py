@@ -9,6 +9,7 @@ from agreement import first_difference
 from holds_lab import (
     AT_THE_CLOSE,
     BUY,
+    FIRMS,
     GTC,
     IOC,
     SELL,
@@ -343,6 +344,28 @@ def test_a_patient_member_leads_a_stop_no_further_than_its_reach(way, sign, far,
     assert market.open_shares[0] >= 160
     assert market.pauses <= {"far bid": 0, "self-trades": 0, "small bids": 2}.get(way, 1)
     assert not clock_is_due(market.state, market.now_ns + SECOND_NS)
+
+
+@pytest.mark.parametrize(
+    ("firms", "shares", "is_market"),
+    [
+        ("FFGG", 1, False),
+        ("FFGG", 100, False),
+        ("FFFF", 1, False),
+        ("FFFF", 10, True),
+        ("FFGH", 1, True),
+    ],
+)
+def test_a_stop_follows_trades_within_a_firm_only_if_they_are_the_market(
+    firms, shares, is_market, monkeypatch
+):
+    for account, firm in zip("ABXY", firms, strict=True):
+        monkeypatch.setitem(FIRMS, account, firm)
+    market = triggered_by_one()
+    market.walk(37, quantity=shares)
+    market.order("X", BUY, 200, 37)
+    market.wait(600)
+    assert (market.fills(), market.open_shares) == (([(200, 37)], []) if is_market else ([], [200]))
 
 
 @pytest.mark.parametrize(("stop", "far"), [(94, 19), (106, 400)])

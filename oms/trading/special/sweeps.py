@@ -241,7 +241,7 @@ class Sweeps(Venues):
         self.report_fill(incoming, left, quantity, price, match_number, removed)
         note_trade(self.state, self.listing, resting, incoming, quantity, price)
         if self._confirms_prices():
-            stop_reach.note_trade(self.state, self.listing, resting, incoming, price)
+            stop_reach.note_trade(self.state, self.listing, resting, incoming, quantity, price)
         if resting_left == 0:
             self.close(resting)
         self.follow(resting)
