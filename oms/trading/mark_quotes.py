@@ -16,6 +16,7 @@ from typing import Final, NamedTuple
 
 from replicated_exchange.matching.types import BUY, SELL
 from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.routing import NO_QUOTE
 from replicated_exchange.oms.state.trading_state import (
     ANY_PRICE,
     NO_OFFER,
@@ -127,7 +128,7 @@ def _unsteady(
     quote_s = state.mark_rules.quote_s
     marks = [each.mark or 1 for each in state.ledger.security_list[first : first + len(listings)]]
     old_ns, oldest_ns = now_ns - quote_s * _SECOND_NS, now_ns - STANDING_NS
-    books = _all_book_prices(state, first, marks)
+    books, venues = _all_book_prices(state, first, marks), state.routing.venues
     for place, listing, mark, (bid, offer) in zip(count(first), listings, marks, books):
         if listing.trading_state != TRADING:
             continue
@@ -150,6 +151,7 @@ def _unsteady(
             and (pull is None or (bid <= pull.trusted <= offer and not any(pull[2:])))
             and (not listing.self_trade_mark or _near_the_mark(listing, bid, offer) == (bid, offer))
             and not (listing.away_bid or listing.move)
+            and not (venues and _is_bid_at_venues(state, listing))
         ):
             yield place, (bid, offer)
 
@@ -186,8 +188,18 @@ def _has_quotes(state: ExchangeState, listing: Listing) -> bool:
         return False
     if listing.quotes or listing.move or len(listing.book):
         return True
-    has_others = listing.away_bid > 0 or listing.mark_range != ANY_PRICE
-    return has_others and state.rules.quotes_move_marks
+    has_range = listing.mark_range != ANY_PRICE and state.rules.quotes_move_marks
+    return has_range or _is_bid_at_venues(state, listing)
+
+
+def _is_bid_at_venues(state: ExchangeState, listing: Listing) -> bool:
+    """Whether venues may move the mark. They do so with and without order protection."""
+    if not state.rules.quotes_move_marks:
+        return False
+    if state.routing.protects:
+        return listing.away_bid > 0
+    venues = state.routing.venues.values()
+    return any(each.quotes.get(listing.symbol, NO_QUOTE).bid for each in venues)
 
 
 def _is_due(state: ExchangeState, listing: Listing, now_ns: int) -> bool:
@@ -276,7 +288,7 @@ def _present_quote(
 ) -> Quote:
     """The bid and the offer for so many shares. Venues narrow them, but pass neither."""
     bid, offer = _near_the_mark(listing, *book) if listing.self_trade_mark else book
-    if listing.away_bid and state.rules.quotes_move_marks:
+    if _is_bid_at_venues(state, listing):
         away_bid, away_offer = _at_venues(state, listing, shares, now_ns)
         if 0 < away_bid <= away_offer < NO_OFFER:
             bid, offer = middle(bid, away_bid, offer), middle(bid, away_offer, offer)

@@ -34,7 +34,7 @@ def withdraw(lab, session: str = "Y") -> None:
 
 
 def at_the_venue(lab, bid: float, offer: float, seconds: int = MINUTE, shares: int = 500) -> float:
-    """The mark after a protected venue has shown these prices for so long."""
+    """The mark after a venue has shown these prices for so long. A new one is protected."""
     if not lab.state.routing.venues:
         lab.do(Kind.SET_ROUTING, True, 5_000, (("V", 0, 0),))
     prices = "AAPL", money(bid), shares * bool(bid), money(offer), shares
@@ -198,8 +198,12 @@ def test_a_true_offer_lets_the_liquidation_end_the_call(proof):
         (0, 60.02, 500, (), 100),
     ],
 )
-def test_venues_move_the_mark_as_far_as_this_book_allows(bid, offer, shares, here, expected):
+@pytest.mark.parametrize("protects", [True, False])
+def test_venues_move_the_mark_as_far_as_this_book_allows(
+    bid, offer, shares, here, expected, protects
+):
     lab = borrower()
+    lab.do(Kind.SET_ROUTING, protects, 5_000, (("V", 0, 0),))
     if here:
         quote(lab, *here)
     assert at_the_venue(lab, bid, offer, shares=shares) == expected
