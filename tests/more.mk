@@ -139,6 +139,20 @@ test-surveillance: $(VENV)/.runtime  ## precision and recall of each rule for in
 bench-surveillance: $(VENV)/.runtime  ## speed and memory of surveillance while its tables overflow
 	$(BIN)/python -m bench.surveillance $(ARGS)
 
+# One after the other, because the pages of a busy machine show warnings.
+pictures:  ## take all PNG pictures of the manual again: 20 minutes (BARS=NVDA.csv)
+	@$(MAKE) --no-print-directory -j1 backtest-pictures statement-picture compliance-picture \
+	  page-pictures trading-pictures operations-picture top-picture
+
+# NVDA.csv is a copy of datas/nvda-1999-2014.txt in github.com/mementum/backtrader.
+backtest-pictures: $(VENV)/.test  ## draw the manual's two plots of backtests (BARS=NVDA.csv)
+	$(BIN)/exchange backtest examples/backtest_quoter.py --plot docs/images/backtest.png
+	$(if $(BARS),$(BIN)/exchange backtest examples/backtest_crossover.py --bars $(BARS) --from 2005-01-01 --plot docs/images/backtest-bars.png,\
+	  @echo "make: backtest-bars.png was not drawn. It needs BARS=NVDA.csv: see tests/more.mk" >&2)
+
+page-pictures: $(VENV)/.browser $(VENV)/.test  ## take the manual's pictures of single views and dialogs
+	PYTHONPATH=.:tests/posttrade $(BIN)/python tests/take_page_pictures.py $(ARGS)
+
 trading-pictures: $(VENV)/.browser  ## take docs/images/trading-page*.png and index.png again, in the demo's market
 	$(BIN)/python tests/take_trading_pictures.py
 

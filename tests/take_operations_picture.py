@@ -11,6 +11,7 @@ import sys
 import tempfile
 from pathlib import Path
 
+from PIL import Image
 from support.browser_lab import expect, log_in, opened
 from support.operations_lab import operations_lab
 
@@ -35,6 +36,7 @@ async def take_picture(folder: Path, seconds: float, file: Path) -> None:
             await expect(page).to_have_title("✓ Trading · Operations")
             await expect(page.locator(".plot .line").first).to_be_attached()
             await page.screenshot(path=file)
+    Image.open(file).quantize(256).save(file, optimize=True)
 
 
 def main(seconds: str = "300", file: str = str(PICTURE)) -> None:

@@ -3,6 +3,7 @@
 from datetime import date
 
 import pytest
+from support.account_page import look
 from support.browser_lab import expect, log_in, opened, overflowing
 from support.embedded import entered
 from support.operations_lab import operations_lab
@@ -81,7 +82,9 @@ async def test_an_operator_settles_buys_in_and_sees_a_break_and_the_risk(lab, tm
             tabs = page.get_by_role("navigation", name="Clearing")
             await tabs.get_by_role("link", name=name).click()
 
+        await page.set_viewport_size({"width": 1440, "height": 640})
         await log_in(page, "olga", lab.passwords["olga"])
+        await page.get_by_role("button", name="Dark colours").click()
         dialog = page.get_by_role("dialog")
         await page.get_by_role("link", name="Clearing").click()
         await expect(panel("Daily comparison")).to_contain_text("The ledger agrees with all")
@@ -99,6 +102,8 @@ async def test_an_operator_settles_buys_in_and_sees_a_break_and_the_risk(lab, tm
         await dialog.get_by_label("Type SETTLE to confirm").fill("settle")
         await page.keyboard.press("Enter")
         await expect(panel("Last runs")).to_contain_text(f"{day}done120.0 %10040")
+        await expect(panel("Fails")).to_contain_text("ACC4")
+        await look(page, "operations-clearing")
         await page.get_by_role("button", name="Buy in INTC for ACC4").click()
         await expect(dialog.get_by_label("Shares")).to_have_value("40")
         await dialog.get_by_label("Price paid").fill("101,50")

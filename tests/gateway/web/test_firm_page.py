@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import pytest
+from support.account_page import look
 from support.browser_lab import expect, log_in, opened, overflowing
 from support.web_lab import Site
 
@@ -23,6 +24,7 @@ async def test_a_risk_user_sets_limits_and_uses_the_kill_switch(site: Site) -> N
     await lab.act((CommandKind.SET_STATUS, Scope.ACCOUNT, "ACC1", "MSFT", Status.SUSPENDED))
     assert (await lab.ask(site.ann, "POST", "/v1/orders", order)).status == 201
     async with opened(lab.url("/")) as page:
+        await page.set_viewport_size({"width": 1280, "height": 760})
         await log_in(page, rita.name, rita.password)
         row = page.locator(".accounts tbody tr", has_text="ACC1")
         await expect(row).to_contain_text("19 %")
@@ -45,6 +47,7 @@ async def test_a_risk_user_sets_limits_and_uses_the_kill_switch(site: Site) -> N
         assert (await lab.ask(site.ann, "GET", "/v1/orders?status=OPEN")).body["total"] == 0
         lift = page.get_by_label("Stopped").get_by_role("button")
         await expect(lift).to_have_count(1)  # none for the status of the exchange
+        await look(page, "firm-risk")
         await page.set_viewport_size({"width": 390, "height": 800})
         assert await overflowing(page) == []
         await lift.click()
