@@ -38,6 +38,7 @@ from replicated_exchange.exchange.commands.options import (
     verb,
     yes_option,
 )
+from replicated_exchange.exchange.commands.payments import ask_about
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.data_at_rest import check_encrypted
 from replicated_exchange.exchange.output import Table, counted, listed, report, time_text, warn
@@ -102,9 +103,18 @@ def _facts_of(config: Config, account: str) -> answers.KycRecord:
     return facts
 
 
-def _last_findings(config: Config, accounts: list[str]) -> tuple[str, ...]:
-    """Empty if the nodes keep no findings, or lack one of the accounts."""
+def _show_findings(config: Config, accounts: list[str], *, yes: bool) -> tuple[str, ...]:
+    """Ask about the findings since an operator's last decision. Return the last finding of each
+    account; nothing if the nodes keep no findings, or lack one of the accounts."""
     found = [ask(config, catalog.KYC_OF, each) if each.isascii() else None for each in accounts]
+    undecided = [
+        f"no operator has decided on the finding {each['state']} about {facts['account']}: "
+        f"received {_time_text(each['received_ns'])}, delivery {each['delivery_id']}"
+        for facts in filter(None, found)
+        for each in facts.get("findings", ())
+        if each["received_ns"] >= (facts["decided_ns"] or 0)
+    ]
+    ask_about(undecided, "Set the state anyway?", "nothing was changed", yes=yes)
     last = tuple(each.get("last_finding") if each else None for each in found)
     return () if None in last else tuple(map(str, last))
 
@@ -143,18 +153,23 @@ def show(config: Config, account: str) -> None:
 @acting_verb(kyc, "set", "exchange compliance kyc set ACC1 ACC2 active --reason 'case 2027-114'")
 @click.argument("accounts", nargs=-1, required=True)
 @click.argument("state", type=_STATE, metavar="STATE")
-def set_state(config: Config, accounts: tuple[str, ...], state: int) -> None:
+@yes_option
+def set_state(config: Config, accounts: tuple[str, ...], state: int, yes: bool) -> None:
     """Give ACCOUNTS a KYC state. A stricter one cancels their open orders.
 
     STATE is submitted, action-required, approval-pending, active, rejected, aml-review or
     account-closed. The reason stays in the log for good, so keep personal data out of it.
+
+    The command prints the provider's findings since the last decision of an operator. At a terminal
+    it then asks, unless STATE is aml-review.
     """
     names = list(dict.fromkeys(accounts))
     if len(names) > ROWS_MAX:
         raise click.UsageError(f"name at most {ROWS_MAX} accounts at a time")
     command = SetKycStates(CommandKind.SET_KYC_STATES, tuple((name, state) for name in names))
-    seen = () if state == KycState.AML_REVIEW else _last_findings(config, names)
-    events = act(config, (*command, seen) if seen else command)
+    is_review = state == KycState.AML_REVIEW
+    seen = _show_findings(config, names, yes=yes or is_review)
+    events = act(config, (*command, seen) if seen and not is_review else command)
     end_if_waiting(proposals_in(events))
     done = (KycStateSet(*each) for each in events if each[0] == EventKind.KYC_STATE_SET)
     orders, name = sum(each.orders for each in done if each.account in names), KycState(state).name

@@ -21,6 +21,7 @@ from support.web_lab import TWO_GATEWAYS, Key, Reply, WebLab, web_lab
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.embedded.logs import log_path
 from replicated_exchange.exchange.cli import cli
+from replicated_exchange.exchange.commands import payments
 from replicated_exchange.exchange.personal_data import (
     KEYS,
     RECORDS,
@@ -186,6 +187,21 @@ def test_findings_with_long_ids_count_once_each(broker: Broker) -> None:
     findings = broker.verb("kyc", "show", "ACC5")["findings"]
     assert [len(each["delivery_id"]) for each in findings] == [128, 128]
     assert broker.verb("kyc", "set", "ACC5", "submitted")["state"] == "SUBMITTED"
+
+
+def test_an_operator_sees_a_finding_before_overruling_it(broker: Broker, monkeypatch) -> None:
+    monkeypatch.setattr(payments, "is_terminal", lambda: True)
+    activate = "kyc", "set", "ACC4", "active"
+    broker.verb(*activate)
+    assert broker.deliver(broker.signed("unseen", "AML_REVIEW", "ACC4")).status == 204
+    assert "delivery unseen" in broker.verb(*activate, stdin="n\n", code=1)
+    assert broker.state("ACC4") == "AML_REVIEW"
+    system.sleep(1)
+    broker.verb(*activate, stdin="y\n")
+    broker.verb(*activate)  # the finding has been decided
+    assert broker.deliver(broker.signed("further", "REJECTED", "ACC4")).status == 204
+    broker.verb("kyc", "set", "ACC4", "aml-review")
+    assert broker.state("ACC4") == "AML_REVIEW"
 
 
 def test_apply_gives_the_exchange_the_rules_of_the_file(broker: Broker) -> None:
