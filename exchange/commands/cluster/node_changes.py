@@ -158,6 +158,8 @@ def _change(
         planned = membership_of(on_nodes(config, _ask, "plan", rows, gone, vote))
         if earlier := _added_before(config, current, places):
             confirm(may_repeat, f"{earlier}. Add further nodes there?", "nothing was changed")
+        if added:
+            _compare_states(config, gone)
         _prepare(config, planned, added)
         serial = current.serial or on_nodes(config, _record)
     with _reporting(f"the change may have started: if so, {_HOW_TO_GO_ON}"):
@@ -187,6 +189,20 @@ def _change(
         raise Failed(f"node {gone[0]} has been replaced, but {late}. Start it")
     elif len(wanted) % 2 == 0:
         say(f"{len(wanted)} voters survive no more failures than {len(wanted) - 1}")
+
+
+def _compare_states(config: Config, gone: Sequence[int]) -> None:
+    """Raise ExitWith if a new node could copy a wrong state. It copies that of the leader, so a
+    node that leaves may differ only while it does not lead."""
+    hashes = on_nodes(config, admin.state_hash)
+    leader = on_nodes(config, _ask)["leader"]
+    sources = {mark for node, mark in hashes.items() if node == leader or node not in gone}
+    if len(sources - {None}) > 1:
+        raise Failed(
+            "the nodes have different states, and a new node could copy the wrong one. Nothing was "
+            "changed. Find the node that differs with `exchange cluster hash`, and stop it first: "
+            "see 'State hashes differ' in docs/operate/runbooks.md"
+        )
 
 
 def _added_before(config: Config, current: Membership, places: Sequence[str]) -> str:

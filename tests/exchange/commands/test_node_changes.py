@@ -254,3 +254,24 @@ async def test_an_interrupted_change_goes_on_and_is_not_repeated_silently(tmp_pa
         assert (await change(exchange, "list"))["observers"] == [6, 7]
         await exchange.restart("node-7")
         assert await exchange.ended("node-6") == 0
+
+
+@pytest.mark.embedded
+@pytest.mark.parametrize("is_leader", [False, True])
+async def test_a_new_node_does_not_copy_a_state_that_differs(tmp_path: Path, is_leader: bool):
+    async with embedded_exchange(tmp_path) as exchange:
+        leader = await exchange.leader()
+        sound, follower = {1, 2, 3} - {leader}
+        odd = leader if is_leader else follower
+        exchange.service(f"node-{odd}").service.state.last_order_reference_number += 1
+        refused = [("add", HERE), ("replace", sound, HERE), *[("replace", odd, HERE)] * is_leader]
+        for words in refused:
+            assert "different states" in await exchange.refusal("nodes", *words, "--wait", 0)
+        assert (await change(exchange, "list"))["observers"] == []
+
+        if is_leader:
+            await exchange.kill(f"node-{odd}")
+        await change(exchange, "replace", odd, HERE, "--wait", 0)
+        await exchange.restart("node-4")
+        await voters_are(exchange, sorted({1, 2, 3, 4} - {odd}))
+        assert (await exchange.verb("hash"))["equal"]
