@@ -24,16 +24,17 @@ const BUST_MS = 150_000; // an older trade is looked up in the events of two day
  *   onlyWith?: (values: Record<string, string>) => boolean}} Field names: which of /v1/names can be chosen
  * @typedef {{title: string, text: string, button: string, path: string, word?: string,
  *   fields?: Field[], first?: Record<string, string>, detailsAt?: string, lines?: string[], answerMs?: number, reasonLength?: number,
- *   isReasonOptional?: boolean, onDone?: (answer: any) => void, fileName?: (values: Record<string, string>) => string,
+ *   isReasonOptional?: boolean, mayRepeat?: (values: Record<string, string>) => boolean, onDone?: (answer: any) => void, fileName?: (values: Record<string, string>) => string,
  *   body: (values: Record<string, string>, isAsked: boolean) => object}} Action detailsAt: the path of a change that is shown whole before it is answered;
- *   isAsked: the operator has seen the exchange's question about these values; fileName: the answer is a file
+ *   isAsked: the operator has seen the exchange's question about these values; fileName: the answer is a file;
+ *   mayRepeat: false if these values would take effect twice, so the dialog sends nothing after an unknown outcome
  */
 
 /** The changes of all instruments: verb, text of the button. */
 export const ALL_INSTRUMENTS = [["open", "Open all"], ["halt", "Halt all"], ["resume", "Resume all"], ["close", "Close all"], ["emergency-close", "Emergency close"]];
 
 const MARKET_TEXTS = {
-  open: "Continuous trading starts, whatever the schedule says.",
+  open: "Continuous trading starts, whatever the schedule says. Collected orders trade at once, without an auction call.",
   halt: "Open orders stay, new ones are rejected. Only an operator ends a halt.",
   resume: "Trading continues in the phase that the schedule has now.",
   close: "Trading ends for the rest of the day. Open orders stay until the day ends.",
@@ -96,6 +97,8 @@ export const DEPOSIT = {
     { name: "amount", label: "Amount", number: "amount", hint: "250,000.00, or -500.00 to withdraw" },
     { name: "reference", label: "Reference", isOptional: true, length: 80, hint: "the bank's; it is booked once" },
   ],
+  // An invented reference would turn off the checks for an equal payment, also those after a restore.
+  mayRepeat: ({ reference }) => Boolean(reference),
   body: ({ account, amount, reference }, isAsked) => ({ account, amount, reference, askFirst: !isAsked, force: isAsked }),
 };
 
@@ -221,6 +224,7 @@ function ActionForm({ action }) {
   const [values, setValues] = useState(() => firstValues(action));
   const [problem, setProblem] = useState("");
   const [waits, setWaits] = useState(false);
+  const [isLocked, setLocked] = useState(false);
   const [question, setQuestion] = useState(/** @type {{about: string, lines: string[]} | null} */ (null));
   const [names, setNames] = useState(/** @type {Record<string, string[]>} */ ({}));
   const [details, setDetails] = useState(/** @type {string[] | null} */ (action.detailsAt ? null : action.lines ?? []));
@@ -260,7 +264,10 @@ function ActionForm({ action }) {
       close();
     } catch (error) {
       const isInDoubt = error instanceof Refusal && error.isInDoubt;
-      const text = messageOf(error) + (isInDoubt ? " The action may have taken effect: check the audit trail." : "");
+      const locks = isInDoubt && action.mayRepeat?.(sent) === false;
+      const text = messageOf(error) + (isInDoubt ? " The action may have taken effect: check the audit trail." : "")
+        + (locks ? " This dialog does not send it again, because it could take effect twice." : "");
+      setLocked(locks);
       if (store.state.action === action) setProblem(text);
       else notify("bad", `${action.title}: ${text}`); // the dialog is closed already
       setWaits(false);
@@ -270,7 +277,7 @@ function ActionForm({ action }) {
 
   return html`
     <${Dialog} title=${action.title} button=${waits ? "Sending …" : action.button} isDanger=${Boolean(action.word)} problem=${problem}
-      isDisabled=${waits || !details || !isConfirmed || lacksWord || fields.some((field) => field.isWrong)} onSubmit=${submit} onClose=${close}>
+      isDisabled=${waits || isLocked || !details || !isConfirmed || lacksWord || fields.some((field) => field.isWrong)} onSubmit=${submit} onClose=${close}>
       <p class="muted">${action.text}</p>
       <${Details} lines=${details} />
       ${fields.map((field) => html`

@@ -200,6 +200,38 @@ async def test_a_site_that_is_not_connected_shows_no_lag(lab: OperationsLab) -> 
     await run()
 
 
+@pytest.mark.parametrize(("reference", "may_repeat"), [("", False), ("wire 7", True)])
+async def test_a_payment_without_an_answer_is_booked_once(
+    lab: OperationsLab, reference: str, may_repeat: bool
+) -> None:
+    async def cash() -> int:
+        return int((await lab.ask("olga", "GET", "/v1/accounts/ACC2")).body["cash"])
+
+    async def lose_answer(route: Any) -> None:
+        await route.fetch()
+        await route.abort()
+
+    before = await cash()
+    async with opened(f"{lab.url}/#/accounts") as page:
+        await log_in(page, "olga", lab.passwords["olga"])
+        await page.route("**/v1/deposits", lose_answer, times=1)
+        await page.get_by_role("button", name="Deposit").click()
+        dialog = page.get_by_role("dialog")
+        book = dialog.get_by_role("button", name="Book")
+        typed = {"Account": "ACC2", "Amount": "77", "Reference": reference, "Reason": "wire"}
+        for label, text in typed.items():
+            await dialog.get_by_label(label).fill(text)
+        await book.click()
+        await expect(dialog).to_contain_text("may have taken effect")
+        await dialog.get_by_label("Reference").fill("wire 7")
+        if may_repeat:
+            await book.click()
+            await expect(page.locator("body")).to_contain_text("nothing new was booked")
+        else:
+            await expect(book).to_be_disabled()
+    assert await cash() == before + 77_0000
+
+
 async def test_amounts_are_sent_as_the_dialog_has_understood_them(lab: OperationsLab) -> None:
     async def cash() -> int:
         return int((await lab.ask("olga", "GET", "/v1/accounts/ACC1")).body["cash"])
