@@ -59,6 +59,16 @@ def account_warnings(
     return found
 
 
+def check_account_types(tables: Tables) -> None:
+    """Raise ConfigError for an account whose cash would limit nothing because it lacks a type."""
+    if untyped := [name for name, one in tables.items() if one.get("cash") and "type" not in one]:
+        problem = (
+            f"an account with cash needs a type, which is missing for {several(untyped)}: choose "
+            "cash, margin, or house, which trades without cash and shares"
+        )
+        raise ConfigError("accounts", problem, 'type = "cash"')
+
+
 def _filled(tables: Tables) -> list[str]:
     return [key for table in tables.values() for key in table if key not in _ONLY_SHOWN]
 

@@ -35,6 +35,7 @@ from replicated_exchange.exchange.config.csv_file import COLUMN_OPTION, Warn, re
 from replicated_exchange.exchange.config.defaults import (
     Tables,
     account_warnings,
+    check_account_types,
     instrument_warnings,
 )
 from replicated_exchange.exchange.config.errors import ConfigError, several
@@ -67,7 +68,12 @@ from replicated_exchange.exchange.config.process_table import (
 )
 from replicated_exchange.exchange.config.protection import Protection, check_protection
 from replicated_exchange.exchange.config.risk import Operators, Risk, check_margin
-from replicated_exchange.exchange.config.routing import RoutingSection, VenueSection, check_routing
+from replicated_exchange.exchange.config.routing import (
+    RoutingSection,
+    VenueSection,
+    check_round_lot,
+    check_routing,
+)
 from replicated_exchange.exchange.config.sections import Addresses
 from replicated_exchange.exchange.config.signup import SignupSection, check_signup
 from replicated_exchange.exchange.config.sites import Sites, check_sites
@@ -123,6 +129,10 @@ class Config:
     """Lowest level of the lines in DATA/log."""
     log_format: sections.LogFormat = sections.LogFormat.TEXT
     """With "json", each line is an object with time, level, process, logger and message."""
+    refuse_unsafe_defaults: bool = False
+    """true: a drop copy must have `firms` or `sessions`, an account with `cash` must have a `type`,
+    and routing.protection needs routing.round_lot. `exchange init` writes this. false: they get
+    their defaults, and each start warns of that."""
     instrument_columns: Annotated[tuple[str, ...], keys.COLUMNS] = ()
     """Maps keys to columns of the CSV file of instruments, for headings that are not recognized.
     The key "skip" leaves a column out."""
@@ -645,6 +655,9 @@ def parse(document: dict[str, Any], folder: Path = Path()) -> Config:
         source = Path(document[name]).name if is_csv else f"[[{name}]]"
         notes += check(source, written.get(name, {}), has_columns=is_csv)
     config = Config(**values, file_warnings=notes)
+    if config.refuse_unsafe_defaults:
+        check_account_types(written.get("accounts", {}) if is_counted else {})
+        check_round_lot(config.routing)
     node_count = len(config.addresses.node_raft)
     check_sites(config.sites, node_count, config.cluster.id, config.addresses.witness)
     _check_addresses(config)
@@ -895,7 +908,7 @@ def _check_clients(config: Config) -> None:
         where = f"drop_copy_sessions.{reader.comp_id}"
         if reader.comp_id in sessions:
             raise ConfigError(where, "a trading session has the same name", "RISK1")
-        if reader.names_nothing and config.fix.explicit_drop_copies:
+        if reader.names_nothing and config.refuse_unsafe_defaults:
             raise ConfigError(where, NAMES_NOTHING, f'firms = ["{min(firms, default="FIRM1")}"]')
         for name in reader.firms:
             if name not in firms:

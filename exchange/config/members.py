@@ -103,7 +103,7 @@ class DropCopySessionSection(FixClientSettings):
 
     sessions: Annotated[tuple[str, ...], NAMES] = ()
     """FIX sessions and OUCH users whose reports it reads; ["*"] means those of all firms. A new
-    session needs this key or `firms` (see fix.explicit_drop_copies). "web-ACC1" adds the orders of
+    session needs this key or `firms` (see refuse_unsafe_defaults). "web-ACC1" adds the orders of
     an account's web users, and "web-*" those of all accounts in this file. With
     [sign-up](../use/signup.md), "web-*" also has those of every other account."""
     firms: Annotated[tuple[str, ...], NAMES] = ()

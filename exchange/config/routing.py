@@ -192,6 +192,16 @@ def routing_warnings(section: RoutingSection, lot_sizes: Iterable[int]) -> list[
     ]
 
 
+def check_round_lot(section: RoutingSection) -> None:
+    """Raise ConfigError if the size of a protected price is left to the default."""
+    if section.protection and not section.round_lot:
+        problem = (
+            "routing.protection needs it, because otherwise one share at another venue can cancel "
+            "any order here: set 100, or 1 to protect single shares"
+        )
+        raise ConfigError("routing.round_lot", problem, "100")
+
+
 def check_routing(venues: Sequence[VenueSection], *, has_router: bool) -> None:
     """Raise ConfigError for a venue that the router cannot reach or the exchange would refuse."""
     if venues and not has_router:

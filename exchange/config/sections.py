@@ -207,10 +207,6 @@ class Fix(FixSettings):
     fix-2."""
     drop_copy_id: Annotated[str, Text(20, "drop-copy")] = "drop-copy"
     """Name under which the drop copy gateway connects to the nodes."""
-    explicit_drop_copies: bool = False
-    """true: each of [[drop_copy_sessions]] must have `firms` or `sessions`; `exchange init` writes
-    this. false: one without them reads all firms, each start warns of that, and the gateway takes
-    no further such session."""
     market_data_id: Annotated[str, Text(16, "fix-md")] = "fix-md"
     """Name under which the first market-data gateway connects to the nodes; the second has -2 at
     its end."""

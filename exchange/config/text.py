@@ -83,7 +83,7 @@ _RETENTIONS: Final = {
     "drop_copy_spare": "runs once there are [[drop_copy_sessions]]",
     "posttrade": "the store of orders and trades",
     "second_factor_limits_keys": "roles that need 2FA can use only API keys that expire",
-    "explicit_drop_copies": "a drop copy must name its firms or sessions",
+    "refuse_unsafe_defaults": "a missing key is an error where its default is unsafe",
     "settled_cash": "only settled cash can be withdrawn",
     "intraday_candle_days": "how long intraday candles are kept; 0: no limit",
 }

@@ -129,7 +129,7 @@ def test_only_places_and_ids_differ_from_a_new_folder(tmp_path: Path) -> None:
         archive=replace(containers.archive, folder=new.archive.folder),
         cluster=replace(containers.cluster, id=new.cluster.id),
         # Containers of release 0.4 read this file during a roll, and would refuse the key.
-        fix=replace(containers.fix, explicit_drop_copies=True),
+        refuse_unsafe_defaults=True,
         marketdata=replace(containers.marketdata, feed_session=new.marketdata.feed_session),
     )
     assert containers.risk.enabled

@@ -219,6 +219,25 @@ def test_each_default_that_decides_a_risk_is_named(listed, tmp_path):
     assert load(write_exchange_folder(tmp_path / "new")).file_warnings == []
 
 
+def test_a_new_exchange_refuses_the_defaults_that_an_old_file_keeps(listed, tmp_path):
+    assert CliRunner().invoke(cli, ["init", str(tmp_path / "new")]).exit_code == 0
+    assert load(tmp_path / "new").refuse_unsafe_defaults
+    old = {"risk": {"enabled": True}}
+    new = old | {"refuse_unsafe_defaults": True}
+
+    untyped = "account,type,cash\nA,,500\nB,house,500\nC,,"
+    assert "2 of 3 have no type" in listed("accounts", untyped, **old).file_warnings[0]
+    with pytest.raises(ConfigError, match="needs a type, which is missing for A:"):
+        listed("accounts", untyped, **new)
+    assert len(listed("accounts", untyped.replace("A,,", "A,cash,"), **new).accounts) == 3
+
+    protection = {"protection": True}
+    assert "single share" in str(exchange_warnings(parse({"routing": protection})))
+    with pytest.raises(ConfigError, match=r"routing\.round_lot"):
+        parse(new | {"routing": protection})
+    assert parse(new | {"routing": protection | {"round_lot": 1}}).routing.protection
+
+
 def test_the_export_of_a_broker_gives_positions(tmp_path):
     path = tmp_path / "held.csv"
     path.write_text(

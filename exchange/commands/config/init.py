@@ -112,7 +112,7 @@ def init(
     if columns and symbols is None:
         raise click.UsageError("--column describes the file of --symbols: give that, too")
     changes = {"instrument_columns": toml_text(columns)} if columns else {}
-    changes["fix.explicit_drop_copies"] = toml_text(True)
+    changes["refuse_unsafe_defaults"] = toml_text(True)
     changes |= {key: toml_text(value) for key, value in WITH_ARCHIVE.items() if archive}
     changes |= {key: toml_text(value) for key, value in SPARES.items() if spares}
     if tls:
