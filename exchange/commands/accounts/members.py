@@ -12,6 +12,7 @@ from replicated_exchange.cluster.machine import system
 from replicated_exchange.exchange.commands.accounts.accounts import accounts
 from replicated_exchange.exchange.commands.nodes import act, act_or_fail, proposals_in
 from replicated_exchange.exchange.commands.options import acting_verb
+from replicated_exchange.exchange.commands.payments import ask_about
 from replicated_exchange.exchange.commands.users.sessions import reload_gateways, reload_lines
 from replicated_exchange.exchange.config.differences import sessions_left
 from replicated_exchange.exchange.config.file import Config, read_table
@@ -69,7 +70,9 @@ class Step:
             (say if wants_json() else tell)(line)
 
 
-def remove_clients(config: Config, held: ReplicatedConfiguration, *, is_trusted: bool) -> Step:
+def remove_clients(
+    config: Config, held: ReplicatedConfiguration, *, is_trusted: bool, yes: bool
+) -> Step:
     """Remove the sessions that the file does not have from the exchange, and such clients from the
     gateways of this machine. Raises ExitWith."""
     step, names = Step(), sessions_left(config, held)
@@ -81,6 +84,11 @@ def remove_clients(config: Config, held: ReplicatedConfiguration, *, is_trusted:
             "removes them"
         )
     elif names:
+        doubt = (
+            f"the file lacks {listed(names)}. A removed session is logged out, and all its open "
+            "orders are canceled"
+        )
+        ask_about([doubt], "Remove them?", "nothing was changed", yes=yes)
         orders = 0
         for first in range(0, len(names), _REMOVED_TOGETHER):
             some = tuple(names[first : first + _REMOVED_TOGETHER])

@@ -28,7 +28,14 @@ from replicated_exchange.exchange.commands.nodes import (
     on_nodes,
     proposals_in,
 )
-from replicated_exchange.exchange.commands.options import Failed, acting_verb, cli, named_partition
+from replicated_exchange.exchange.commands.options import (
+    Failed,
+    acting_verb,
+    cli,
+    named_partition,
+    yes_option,
+)
+from replicated_exchange.exchange.commands.tied_sessions import check_ties
 from replicated_exchange.exchange.commands.users.sessions import (
     check_reloaded,
     gateways_of,
@@ -98,7 +105,8 @@ _PATIENCE_S: Final = 900.0
     "of closed instruments, names, delays, batches, midpoint books and [signup]. Turn off what "
     "[kyc] no longer has.",
 )
-def apply(config: Config, changes: bool) -> None:
+@yes_option
+def apply(config: Config, changes: bool, yes: bool) -> None:
     """Apply exchange.toml while others trade.
 
     New instruments, accounts and sessions are added at once. Existing ones keep their
@@ -111,8 +119,8 @@ def apply(config: Config, changes: bool) -> None:
     gateway's user. Without an operator's certificate it changes only that machine's gateways.
 
     A FIX session or OUCH user that the file no longer has is logged out everywhere, and all its
-    open orders are canceled. If the file is not beside the data folder, as in an operator's folder,
-    it may be an old copy, so this needs --changes.
+    open orders are canceled. At a terminal the command asks first. If the file is not beside the
+    data folder, as in an operator's folder, it may be an old copy, so this needs --changes.
     """
     if config.partitions and named_partition() is not None:
         raise click.UsageError("the file applies to all partitions: leave out --partition")
@@ -125,7 +133,8 @@ def apply(config: Config, changes: bool) -> None:
         reload_here(config)
         return
     held = _held(config)
-    removal = remove_clients(config, held, is_trusted=changes or config.data_dir.is_dir())
+    check_ties(config)
+    removal = remove_clients(config, held, is_trusted=changes or config.data_dir.is_dir(), yes=yes)
     file = config.whole or config
     wanted = dict(zip(("instruments", "accounts", "sessions"), reference_data(file), strict=True))
     new = _missing(wanted, held)
