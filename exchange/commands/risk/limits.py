@@ -174,7 +174,14 @@ def set_limits(config: Config, name: str, scope: Scope, setter: str, **said: Any
     facts: dict[str, Any] = {"name": name, "limits": shown}
     if breach := breach_in(events):  # `act` has printed the sentence
         facts |= {"breach_status": breach.status.name.lower(), "canceled_orders": breach.orders}
-    report(facts, f"{name}: {said_so or 'no limits'}")
+    lines = [f"{name}: {said_so or 'no limits'}"]
+    action = shown.get("breach_action", BreachAction.WARN)
+    if action == BreachAction.WARN and shown.keys() & {"max_day_loss", "max_net_value"}:
+        lines.append(
+            f"the breach action is warn, so {name} goes on trading beyond its limit on the daily "
+            "loss or the net value: --breach-action block or kill stops it"
+        )
+    report(facts, *lines)
 
 
 def _units(limit: str, value: Any) -> int:
