@@ -9,7 +9,9 @@ import pytest
 from support.embedded import embedded_exchange
 
 from replicated_exchange.cluster.tools import admin
+from replicated_exchange.exchange.commands import payments
 from replicated_exchange.exchange.config.settings import node_addresses
+from replicated_exchange.oms.commands import CommandKind
 
 
 @pytest.mark.embedded
@@ -35,3 +37,20 @@ async def test_the_closing_auction_and_the_close_move_together(tmp_path: Path) -
         assert await phases() == expected
         said = await exchange.refusal("market", "postpone-close", f"{closes:%H:%M}")
         assert "can only be postponed" in said
+
+
+@pytest.mark.embedded(start="2027-03-01T09:28:05-05:00")
+async def test_a_person_is_asked_before_a_postponed_auction_trades(tmp_path, monkeypatch) -> None:
+    monkeypatch.setattr(payments, "is_terminal", lambda: True)
+    async with embedded_exchange(tmp_path, {"trading_day.enabled": "true"}) as exchange:
+        nodes = node_addresses(exchange.config)
+        for session, side in (("CLIENT1", 1), ("CLIENT2", 2)):
+            order = session, 0, "", "A", "AAPL", side, 2, 0, 10, 100_0000
+            await admin.submit(nodes, (CommandKind.ENTER_ORDER, *order))
+        facts = await admin.ask_leader(nodes, "market")
+        later = tuple((number, at_ns + 60 * 10**9) for number, at_ns, _ in facts["to_come"])
+        await admin.submit(nodes, (CommandKind.POSTPONE_PHASES, facts["date"], later, False))
+        refused = await exchange.command("market", "open", stdin="n\n")
+        assert (refused.returncode, "auction of AAPL is postponed" in refused.stderr) == (1, True)
+        assert (await exchange.verb("market", "open", "MSFT"))["changed"] == ["MSFT"]
+        assert (await exchange.verb("market", "open", "AAPL", "--yes"))["changed"] == ["AAPL"]

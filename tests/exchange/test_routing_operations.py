@@ -3,6 +3,8 @@ index. After the restore an operator resolves the child, and routing goes on."""
 
 from __future__ import annotations
 
+from unittest.mock import patch
+
 import pytest
 from support.embedded import verb
 from support.lost_history import reopened
@@ -10,6 +12,7 @@ from support.router_stand_in import children_after
 from support.web_lab import web_lab
 
 from replicated_exchange.exchange.certificates import make_certificates
+from replicated_exchange.exchange.commands import payments
 from replicated_exchange.harness.local import WITH_FIX_MARKET_DATA, WITH_ROUTER, wait_for
 from replicated_exchange.oms.commands import CommandKind as Kind
 from replicated_exchange.oms.events.routing import OF_THE_ROUTER
@@ -128,7 +131,11 @@ async def restore_and_go_on(home, backup) -> None:
         assert "7" in await home.exchange.refusal(
             "routes", "resolve", child.child_id, "--filled", 8
         )
-        await home.verb("routes", "resolve", str(child.child_id), *words)
+        command = "routes", "resolve", str(child.child_id), *words
+        with patch.object(payments, "is_terminal", lambda: True):
+            refused = await home.exchange.command(*command, stdin="n\n")
+        assert (refused.returncode, "can trade again" in refused.stderr) == (1, True)
+        await home.verb(*command)
 
     # The restore loses all of this.
     await resolve("--filled", "0")

@@ -173,3 +173,54 @@ def test_a_correction_into_debt_or_above_the_limit_needs_force(tmp_path):
         run("clearing correct ANN cash --note right --force")
         cash = [run(f"accounts show {name}")["cash"] // 10_000 for name in accounts]
         assert cash == [-71_324, -20, 1_000]
+
+
+@pytest.mark.embedded
+async def test_a_person_is_asked_before_a_file_removes_a_session(tmp_path, monkeypatch):
+    more = '\n[[fix_sessions]]\ncomp_id = "LATE"\naccount = "ACC1"\n'
+    monkeypatch.setattr(payments, "is_terminal", lambda: True)
+    async with embedded_exchange(tmp_path / "x", more=more) as exchange:
+        await exchange.verb("config", "apply")
+        file = exchange.config.source
+        file.write_text(file.read_text().replace(more, ""))
+        for words in ((), ("--changes",)):
+            refused = await exchange.command("config", "apply", *words, stdin="n\n")
+            assert (refused.returncode, "lacks LATE" in refused.stderr) == (1, True)
+        assert (await exchange.verb("config", "apply", "--yes"))["removed_sessions"] == ["LATE"]
+
+
+@pytest.mark.embedded
+async def test_a_person_is_asked_before_a_halt_ends_without_a_call(tmp_path, monkeypatch):
+    async with embedded_exchange(tmp_path / "x") as exchange:
+
+        async def market(*words):
+            return (await exchange.verb("market", *words))["changed"]
+
+        await market("halt", "AAPL")
+        assert await market("open", "AAPL") == ["AAPL"]  # a script
+        monkeypatch.setattr(payments, "is_terminal", lambda: True)
+        for symbols in ((), ("AAPL",)):
+            await market("halt", *symbols)
+            refused = await exchange.command("market", "open", *symbols, stdin="n\n")
+            assert (refused.returncode, "market auction" in refused.stderr) == (1, True)
+            assert "AAPL" in await market("open", *symbols, "--yes")
+
+        await market("halt", "AAPL")
+        await market("opening-auction")
+        assert "AAPL" not in await market("open")
+        await market("auction", "AAPL")
+        assert await market("open", "AAPL") == ["AAPL"]
+
+
+@pytest.mark.embedded
+async def test_a_limit_that_only_warns_says_so(tmp_path):
+    async with embedded_exchange(tmp_path / "x") as exchange:
+        for words, only_warns in (
+            ("ACC1 --max-long 5", False),
+            ("ACC1 --max-day-loss 500", True),
+            ("ACC2 --max-net-value 500", True),
+            ("ACC2 --breach-action block", False),
+            ("ACC2 --max-day-loss 500", False),
+        ):
+            said = await exchange.output("risk", "set", *words.split())
+            assert ("goes on trading" in said) == only_warns, words

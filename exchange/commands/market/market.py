@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from datetime import datetime
 from typing import TYPE_CHECKING, Any, Final
 
@@ -11,11 +11,14 @@ import click
 
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.tools import admin
+from replicated_exchange.exchange.commands import payments
 from replicated_exchange.exchange.commands.dates import local_calendar
 from replicated_exchange.exchange.commands.nodes import (
     act,
     act_or_fail,
     ask,
+    ask_one,
+    concerned,
     end_if_waiting,
     held_configuration,
     proposals_in,
@@ -88,11 +91,16 @@ def market() -> None:
 def _add_change(name: str, state: TradingState | None, help_text: str) -> None:
     """Add a verb that sets the state of instruments; None resumes trading."""
     help_text += " Applies to all instruments, or to each SYMBOL."
+    opens = state == TradingState.TRADING
 
     @acting_verb(market, name, f"exchange market {name} AAPL", help_text)
     @_symbols_argument
-    def change(config: Config, symbols: tuple[str, ...]) -> None:
+    @(yes_option if opens else lambda function: function)
+    def change(config: Config, symbols: tuple[str, ...], yes: bool = False) -> None:
         _check_known(config, symbols)
+        if opens and not yes and payments.is_terminal():
+            doubts = [one for each in concerned(config) for one in _skipped_calls(each, symbols)]
+            payments.ask_about(doubts, "Open anyway?", "nothing was changed", yes=False)
         events = _change_each(config, symbols, state)
         states: dict[str, int] = {}  # the first of each: trading may pause at once
         for action in _actions(events):
@@ -135,7 +143,39 @@ def _add_change(name: str, state: TradingState | None, help_text: str) -> None:
             )
 
 
-_add_change("open", TradingState.TRADING, "Open continuous trading, regardless of the schedule.")
+def _skipped_calls(config: Config, symbols: Sequence[str]) -> Iterator[str]:
+    """Warnings about the instruments of one partition that `open` would let trade before members
+    can cancel. A partition that is away gives none, so that the others can still be opened."""
+    try:
+        facts = ask_one(config, catalog.MARKET)
+    except (admin.Unreachable, admin.NoQuorum):
+        return
+    rows = facts["instruments"]
+    if symbols:
+        rows = [one for one in rows if one["symbol"] in symbols]
+    else:  # those that are held individually stay as they are
+        rows = [one for one in rows if not one["is_held"]] or rows
+    # After a loss of history, `open` starts a call by itself.
+    rows = [one for one in rows if one["reason"] != LOSS_REASON and not one.get("has_ended")]
+    if halted := [one["symbol"] for one in rows if one["trading_state"] == "HALTED"]:
+        yield (
+            f"the halt of {listed(halted)} would end without an auction call, and orders that "
+            "cross would trade at once. `exchange market auction` starts a call"
+        )
+    crossed = [one["symbol"] for one in rows if one["auction"] and one["auction"]["paired_qty"]]
+    if crossed and facts["postponed"] and facts["phase"] != "TRADING":
+        yield (
+            f"the auction of {listed(crossed)} is postponed, and would trade at once. "
+            "`exchange market status` shows when it trades by itself"
+        )
+
+
+_add_change(
+    "open",
+    TradingState.TRADING,
+    "Open continuous trading, regardless of the schedule. At a terminal it asks before it ends a "
+    "halt or a postponed auction.",
+)
 _add_change(
     "halt",
     TradingState.HALTED,

@@ -8,8 +8,9 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from replicated_exchange.exchange.commands.nodes import act_or_fail, ask
-from replicated_exchange.exchange.commands.options import acting_verb, cli, config_verb
+from replicated_exchange.exchange.commands.options import acting_verb, cli, config_verb, yes_option
 from replicated_exchange.exchange.commands.parameters import plain_price
+from replicated_exchange.exchange.commands.payments import ask_about
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.output import Table, report
 from replicated_exchange.matching.types import Side
@@ -101,7 +102,8 @@ def _child_row(child: answers.Child) -> dict[str, Any]:
     help="All shares that the venue has filled, including those that are booked.",
 )
 @click.option("--price", help="Price of the shares that are not booked yet.")
-def resolve(config: Config, child: int, filled: int, price: str | None) -> None:
+@yes_option
+def resolve(config: Config, child: int, filled: int, price: str | None, yes: bool) -> None:
     """Close an overdue child order with the result that its venue has confirmed.
 
     The unfilled shares return to the order and can trade again. Ask the venue first: a wrong
@@ -109,7 +111,14 @@ def resolve(config: Config, child: int, filled: int, price: str | None) -> None:
     that ends with the number CHILD. If more shares are booked than the venue has filled, the newest
     fills are busted or corrected by the difference.
     """
-    act_or_fail(config, ResolveChild(CommandKind.RESOLVE_CHILD, child, filled, _units(price)))
+    command = ResolveChild(CommandKind.RESOLVE_CHILD, child, filled, _units(price))
+    doubt = (
+        f"the unfilled shares of child {child} can trade again. If the child is still open at its "
+        "venue, the order can trade more than its quantity"
+    )
+    question = f"Has the venue confirmed that it has ended with {filled:,} filled shares?"
+    ask_about([doubt], question, "nothing was changed", yes=yes)
+    act_or_fail(config, command)
     report({"child_id": child, "filled_qty": filled}, f"child {child} ends with {filled:,} shares")
 
 
