@@ -512,7 +512,8 @@ def fill_rate(config: Config, by: list[str], **options: Any) -> None:
     """Show how much of the entered orders has traded.
 
     fill_rate is the part of the shares that have traded, and order_fill_rate the part of the orders
-    that have traded at all. Rejected orders and busted trades count in neither.
+    that have traded at all. Rejected orders count in neither. The shares of a busted trade count as
+    ordered and not filled.
     """
     columns = (*sums.group_columns(by), *sums.FILL_RATE_COLUMNS)
     _write(
