@@ -579,7 +579,7 @@ groups:
     labels:
       severity: page
     annotations:
-      summary: '{{ with $labels.partition }}Partition {{ . }}: {{ end }}The part {{ $labels.part }} of {{ $labels.process }}{{ with $labels.site }} at site {{ . }}{{ end }} cannot write.'
+      summary: '{{ with $labels.partition }}Partition {{ . }}: {{ end }}The consumer {{ $labels.part }} of {{ $labels.process }}{{ with $labels.site }} at site {{ . }}{{ end }} cannot write.'
       runbook_url: docs/operate/runbooks.md#a-reader-is-stopped-or-behind
   - alert: ExchangeReaderLags
     expr: |-
@@ -590,7 +590,7 @@ groups:
     labels:
       severity: page
     annotations:
-      summary: '{{ with $labels.partition }}Partition {{ . }}: {{ end }}The part {{ $labels.part }} of {{ $labels.process }}{{ with $labels.site }} at site {{ . }}{{ end }} is more than a minute behind.'
+      summary: '{{ with $labels.partition }}Partition {{ . }}: {{ end }}The consumer {{ $labels.part }} of {{ $labels.process }}{{ with $labels.site }} at site {{ . }}{{ end }} is more than a minute behind.'
       runbook_url: docs/operate/runbooks.md#a-reader-is-stopped-or-behind
   - alert: ExchangeArchiveWaits
     expr: max by (exchange, partition) (exchange_node_archive_warning) == 1
@@ -606,7 +606,7 @@ groups:
     labels:
       severity: ticket
     annotations:
-      summary: '{{ with $labels.partition }}Partition {{ . }}: {{ end }}The nodes keep or have deleted events that the part {{ $labels.part }} lacks.'
+      summary: '{{ with $labels.partition }}Partition {{ . }}: {{ end }}The nodes keep or have deleted events that the consumer {{ $labels.part }} lacks.'
       runbook_url: docs/operate/runbooks.md#the-nodes-hold-events-for-the-store
   - alert: ExchangeLedgerDiffers
     expr: exchange_posttrade_differences > 0

@@ -553,8 +553,8 @@ ALERTS: Final = (
     ),
     Alert(
         "ExchangeReaderWaits", PAGE, "1m", "a-reader-is-stopped-or-behind",
-        "a part of the post-trade process cannot write",
-        f"The part {{{{ $labels.part }}}} of {_PROCESS} cannot write.",
+        "a consumer of the post-trade process cannot write",
+        f"The consumer {{{{ $labels.part }}}} of {_PROCESS} cannot write.",
         f"""
         exchange_posttrade_waits == 1 and on (exchange) {_LED}
         unless {_UNREADY_SPARE}
@@ -564,8 +564,8 @@ ALERTS: Final = (
     # position advances only with each of its parts.
     Alert(
         "ExchangeReaderLags", PAGE, "2m", "a-reader-is-stopped-or-behind",
-        "a part other than the archive lacks an event that is older than a minute",
-        f"The part {{{{ $labels.part }}}} of {_PROCESS} is more than a minute behind.",
+        "a consumer other than the archive lacks an event that is older than a minute",
+        f"The consumer {{{{ $labels.part }}}} of {_PROCESS} is more than a minute behind.",
         f"""
         exchange_posttrade_event_seq{{part!="archive"}}
           < on (exchange) group_left () max by (exchange) (exchange_node_event_seq offset 1m)
@@ -581,7 +581,7 @@ ALERTS: Final = (
     Alert(
         "ExchangeEventsAreHeld", TICKET, "5m", "the-nodes-hold-events-for-the-store",
         "the store or the ledger is silent or far behind, or a node has deleted its next events",
-        "The nodes keep or have deleted events that the part {{ $labels.part }} lacks.",
+        "The nodes keep or have deleted events that the consumer {{ $labels.part }} lacks.",
         "max by (exchange, part) (exchange_node_hold_warning) == 1",
     ),
     Alert(
