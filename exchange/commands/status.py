@@ -150,6 +150,10 @@ def _examine(config: Config) -> tuple[dict[str, Any], tuple[Table, *tuple[str, .
                 f"{', '.join(debtors)} are covered: collect them, or bear the loss, and book that "
                 "with `exchange accounts deposit`"
             )
+    if config.partitions and facts["quorum"]:
+        from replicated_exchange.exchange.commands.tied_sessions import stranded_orders
+
+        lines += [f"WARNING: {sentence}" for sentence in stranded_orders(config)]
     lines += hold_warnings(answering)
     lines += [
         f"WARNING: {node['signer_warning']}" for node in answering if "signer_warning" in node

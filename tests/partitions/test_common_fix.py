@@ -509,6 +509,24 @@ async def test_other_clients_of_an_exchange_with_partitions(tmp_path):
         assert members[0].news == members[1].news == ["Every symbol is closed in an emergency"]
 
 
+async def test_a_session_is_tied_only_without_orders_in_other_partitions(tmp_path):
+    async with embedded_exchange(tmp_path, partitions=2) as exchange:
+        member, other = Member(exchange), Member(exchange, "CLIENT2")
+        for each in member, other:
+            await each.client.start()
+            await each.rest(("A", "AAPL"), ("N", "NVDA"))
+        path, line = exchange.config.source, "number = 0  # home\n"
+        path.write_text(path.read_text().replace(line, f'{line}sessions = ["CLIENT1"]\n'))
+        sentence = "CLIENT1 is tied to partition 0, but has open orders in partition 1"
+        assert sentence in await exchange.refusal("config", "apply")
+        assert sentence in await exchange.output("status")
+        await member.ask("F", (11, "X"), (41, "N"), (55, "NVDA"), (54, 1), now())
+        for each in member, other:
+            await each.client.stop()
+        await exchange.verb("config", "apply")
+        assert "is tied" not in await exchange.output("status")
+
+
 async def test_a_tied_session_beside_common_ones_takes_the_core_and_outlasts_a_crash(tmp_path):
     path = new_embedded_exchange(tmp_path, partitions=2).config.source
     line = "number = 0  # home\n"

@@ -21,8 +21,10 @@ from replicated_exchange.exchange.commands.options import (
 )
 from replicated_exchange.exchange.commands.parameters import selection_argument
 from replicated_exchange.exchange.commands.partition_turns import home_last
+from replicated_exchange.exchange.commands.tied_sessions import check_ties
 from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.config.process_table import FIX
 from replicated_exchange.exchange.data_at_rest import check_encrypted, folders_of, temporary_folders
 from replicated_exchange.exchange.output import joined, report, tell, wants_json
 from replicated_exchange.exchange.processes import find_process
@@ -116,6 +118,8 @@ def roll_verb(
         raise click.UsageError(f"{given[0]} is one step for one process, and takes no further ones")
     if not (compose or release):
         name_exchange(config)
+    if has_all or changed or any(FIX.name in name for name in names):
+        check_ties(config)
     chosen = home_last(config)
     if names and not (compose or release):  # the other partitions may be down
         meant = {config.named(name)[0].partition for name in names}
