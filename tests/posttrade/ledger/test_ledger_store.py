@@ -254,6 +254,18 @@ def test_a_second_writer_and_a_rebuild_make_the_writer_start_again(location, who
     assert rows_in(written(location, lab)) == whole
 
 
+def test_a_rebuild_keeps_the_views_of_users(location):
+    lab = four_days()
+    written(location, lab)
+    change(location, "CREATE VIEW mine AS SELECT * FROM clearing_balances_view")
+    set_ledger_aside(location)
+    written(location, lab)
+    with closing(connect(location, writes=False)) as database:
+        database.begin()
+        assert database.one("SELECT 1 FROM mine LIMIT 1")
+    change(location, "DROP VIEW mine")
+
+
 def test_an_exchange_without_its_first_events_starts_from_stated_balances(location):
     lab = Lab({"A": (MARGIN, 10_000), "B": (HOUSE, 10_000)}, {"ACME": 10})
     lab.open(MONDAY)
