@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import Final
 
 from replicated_exchange.cluster.disk_space import Reserve
+from replicated_exchange.exchange.config.process_table import POST_TRADE
 from replicated_exchange.exchange.data_at_rest import (
     Storage,
     folders_of,
@@ -21,6 +22,7 @@ from replicated_exchange.exchange.data_at_rest import (
 )
 from replicated_exchange.exchange.doctor.check import Check, Fault, of_faults, size_text, skipped
 from replicated_exchange.exchange.doctor.machine import Machine
+from replicated_exchange.exchange.exchange_ids import has_own_archive
 from replicated_exchange.exchange.supervision.lifecycle import supervisor_environment
 
 FLUSHES: Final = 200
@@ -43,6 +45,32 @@ def checks(machine: Machine) -> Iterator[Check]:
     yield _encryption(machine)
     yield _space(machine, disks)
     yield _flushes(machine, list(disks.values()))
+    yield _archive(machine)
+
+
+def _archive(machine: Machine) -> Check:
+    """It only warns, because the archive of `exchange init` is enough for a first exchange."""
+    name, config = "disk.archive", machine.config
+    folder = config.archive.folder
+    if folder is None or all(each.kind is not POST_TRADE for each in machine.processes):
+        return skipped(name, "no process of this machine writes an archive into a folder")
+    if not has_own_archive(config):
+        disks = {_existing(each).stat().st_dev for each in (config.data_dir, machine.root)}
+        if _existing(folder).stat().st_dev not in disks:
+            return Check(name, True, f"the archive {folder} has a file system of its own")
+        found = (
+            f"the archive {folder} is on the file system of the data folder or of the system. If "
+            "its disk is not mounted, stop the post-trade process, mount the disk, and move any "
+            "files onto it"
+        )
+        return Check(name, True, found, warns=True)
+    if config.sites.of_nodes:
+        found = (
+            f"each site has its own archive in {folder}, so a disaster destroys the days of the "
+            "lost site. Set archive.s3, or an archive.folder that both sites reach"
+        )
+        return Check(name, True, found, warns=True)
+    return Check(name, True, f"the archive {folder} is beside exchange.toml")
 
 
 def _existing(path: Path) -> Path:

@@ -27,7 +27,7 @@ GROUPS: Final = {
     "versions": (versions.checks, "python libraries sqlite"),
     "postgres": (versions.server_checks, "server"),
     "clock": (clock.checks, "synchronized utc source"),
-    "disk": (disk.checks, "writable file_system encryption space flush"),
+    "disk": (disk.checks, "writable file_system encryption space flush archive"),
     "kernel": (kernel.checks, "huge_pages swappiness overcommit receive_buffer"),
     "cores": (cores.checks, "count governor steal throttled pinning exclusive isolated interrupts"),
     "limits": (limits.checks, "open_files process memory"),

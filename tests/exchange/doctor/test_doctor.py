@@ -24,6 +24,7 @@ from replicated_exchange.embedded.ports import free_base_port, free_port
 from replicated_exchange.exchange import certificates
 from replicated_exchange.exchange.cli import cli
 from replicated_exchange.exchange.config.file import load
+from replicated_exchange.exchange.config.process_table import POST_TRADE
 from replicated_exchange.exchange.doctor import clock, cores, disk, peers
 from replicated_exchange.exchange.doctor.examination import NAMES, examine, named
 from replicated_exchange.exchange.doctor.machine import Machine
@@ -247,6 +248,26 @@ def test_a_data_folder_that_cannot_be_written(tmp_path):
 
 
 # --- ports ----------------------------------------------------------------------------------------
+
+
+@pytest.mark.parametrize(
+    ("folder", "has_sites", "warning"),
+    [
+        ("archive", False, ""),
+        ("archive", True, "each site has its own archive"),
+        ("mnt/archive", False, "If its disk is not mounted"),
+        ("/dev/shm", True, ""),
+    ],
+)
+def test_an_archive_that_would_be_lost_with_the_data(tmp_path, folder, has_sites, warning):
+    toml = f'[archive]\nfolder = "{folder}"\n[addresses]\nposttrade = "127.0.0.1:8095"'
+    config = machine_in(tmp_path, toml=toml).config
+    processes = [SimpleNamespace(kind=POST_TRADE)]
+    place = SimpleNamespace(archive=config.archive, data_dir=config.data_dir)
+    place.source, place.sites = tmp_path / "exchange.toml", SimpleNamespace(of_nodes=has_sites)
+    check = disk._archive(SimpleNamespace(config=place, processes=processes, root=tmp_path))
+    assert (check.ok, check.skipped, check.warns) == (True, False, bool(warning))
+    assert warning in check.found
 
 
 @pytest.mark.parametrize("key", ["node_raft", "fix", "rerequest", "marketdata_feed"])
