@@ -95,7 +95,6 @@ def _add_change(name: str, state: TradingState | None, help_text: str) -> None:
 
     @acting_verb(market, name, f"exchange market {name} AAPL", help_text)
     @_symbols_argument
-    @(yes_option if opens else lambda function: function)
     def change(config: Config, symbols: tuple[str, ...], yes: bool = False) -> None:
         _check_known(config, symbols)
         if opens and not yes and payments.is_terminal():
@@ -141,6 +140,9 @@ def _add_change(name: str, state: TradingState | None, help_text: str) -> None:
                 "unchanged, because an operator halted or closed them individually: "
                 f"{listed(held)}; to change one: exchange market {name} {held[0]}"
             )
+
+    if opens:
+        yes_option(change)
 
 
 def _skipped_calls(config: Config, symbols: Sequence[str]) -> Iterator[str]:
