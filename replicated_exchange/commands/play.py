@@ -19,7 +19,9 @@ from replicated_exchange.exchange.commands.options import (
     Function,
     changing_verb,
     reraised,
+    yes_option,
 )
+from replicated_exchange.exchange.commands.payments import ask_about
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.output import report, warn
 from replicated_exchange.oms.state.reference_data import is_symbol
@@ -131,6 +133,7 @@ def register(cli: click.Group) -> None:
         help="CSV file of protocol, name, password.  [default: passwords.csv of `init --tls`]",
     )
     @click.option("--certificate", type=FILE, help="Client certificate and key (PEM), if required.")
+    @yes_option
     def play(
         config: Config,
         file: Path,
@@ -147,6 +150,7 @@ def register(cli: click.Group) -> None:
         taker: str,
         passwords: Path | None,
         certificate: Path | None,
+        yes: bool,
     ) -> None:
         """Send recorded order flow to a running exchange.
 
@@ -178,7 +182,11 @@ def register(cli: click.Group) -> None:
         config = _partition_of(config, list(survey.profiles))
         market = Market(config, operator_name(config), f"play {file.name}")
         with reraised(Obstacle, Failed):
-            facts, error, warnings = system.run(run.run(market, flow, survey, plan), is_busy=True)
+            missing, logins = system.run(run.examine(market, survey, plan))
+            doubts = [each.doubt for each in logins if each.doubt]
+            ask_about(doubts, "Play anyway?", "nothing was played", yes=yes)
+            playing = run.run(market, flow, survey, plan, missing, logins)
+            facts, error, warnings = system.run(playing, is_busy=True)
             report(facts, *display.tables(facts))
             for sentence in warnings:
                 warn(sentence)

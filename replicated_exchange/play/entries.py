@@ -47,7 +47,8 @@ class Obstacle(Exception):
 
 class Login(NamedTuple):
     """All that a session needs to log on. `per_s` is its rate limit, or 0. `warning` is a sentence
-    for the user if its account will reject orders."""
+    for the user if its account will reject orders. `doubt` is one if the play has chosen an account
+    that may be a member's."""
 
     name: str
     account: str
@@ -59,6 +60,7 @@ class Login(NamedTuple):
     username: str = ""
     target_comp_id: str = ""
     warning: str = ""
+    doubt: str = ""
 
 
 class Entry(ABC):

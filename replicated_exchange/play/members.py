@@ -21,6 +21,7 @@ from replicated_exchange.exchange.config.text_file import read_text_file
 from replicated_exchange.exchange.http_client import CONNECT_ERRORS, get_json
 from replicated_exchange.exchange.new_folder import PASSWORDS
 from replicated_exchange.exchange.output import listed
+from replicated_exchange.exchange.traders_status import guard_of
 from replicated_exchange.gateway.fix.session_layer.settings import FixSessionSettings
 from replicated_exchange.gateway.ouch.settings import OuchUserSettings
 from replicated_exchange.oms.accounts.limits import Scope
@@ -96,10 +97,18 @@ async def choose(market: Market, wishes: Wishes, symbols: Collection[str]) -> li
         _read_passwords(config, wishes),
         gateway_tls(config, wishes.entry, wishes.certificate),
     )
-    return [
-        await _login(market, each, clients[each.name], passwords, tls)
-        for each in dict.fromkeys([maker, taker])
-    ]
+    may_have_members = guard_of(config, takes_two_operators=market.takes_two_operators)
+    logins = []
+    for each in dict.fromkeys([maker, taker]):
+        login = await _login(market, each, clients[each.name], passwords, tls)
+        if each.name not in named and (may_have_members or not each.is_house):
+            doubt = (
+                f"{each.account} may belong to a member, and the trades of {each.name} will change "
+                "its cash and positions: choose the sessions with --maker and --taker"
+            )
+            login = login._replace(doubt=doubt)
+        logins.append(login)
+    return logins
 
 
 def _likeness(one: _Candidate, other: _Candidate | None) -> tuple[bool, ...]:

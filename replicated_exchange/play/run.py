@@ -41,11 +41,22 @@ class Outcome(NamedTuple):
     warnings: list[str]
 
 
-async def run(market: Market, file: FlowFile, survey: Survey, plan: Plan) -> Outcome:
+async def examine(market: Market, survey: Survey, plan: Plan) -> tuple[list[str], list[Login]]:
+    """The symbols to add and the sessions to use. It changes nothing, and raises as `run` does."""
+    missing = await market.check(survey.profiles, plan.adds_instruments)
+    return missing, await choose(market, plan.wishes, survey.profiles.keys())
+
+
+async def run(
+    market: Market,
+    file: FlowFile,
+    survey: Survey,
+    plan: Plan,
+    missing: list[str],
+    logins: list[Login],
+) -> Outcome:
     """Play a file. Raises Obstacle, ConfigError, Unreachable and NoQuorum if it cannot start."""
     profiles, entry = survey.profiles, plan.wishes.entry
-    missing = await market.check(profiles, plan.adds_instruments)
-    logins = await choose(market, plan.wishes, profiles.keys())
     player = Player(market, entry, logins, plan.pace)
     facts: dict[str, Any] = {
         "file": str(file.path),

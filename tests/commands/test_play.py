@@ -15,6 +15,7 @@ from support.recorded_flow import AAPL_HOUR, MBO_HEADER, Flow, mbo_line, public_
 from replicated_exchange import native
 from replicated_exchange.backtest import Settings, backtest
 from replicated_exchange.clients.fix_client import FixClient, new_order_single
+from replicated_exchange.exchange.commands import payments
 from replicated_exchange.exchange.config.settings import client_tls, node_addresses
 from replicated_exchange.exchange.node_queries import read_events
 from replicated_exchange.harness.local import wait_for
@@ -417,6 +418,27 @@ max_messages_per_s = 40
             assert (rejections["reason"], rejections["count"]) == (reason, len(large))
             assert facts["skipped"]["order_gone"] > 0
             assert facts["orders_left"] == 0
+
+
+async def test_a_person_is_asked_before_a_play_takes_a_members_account(tmp_path, monkeypatch):
+    _, path = lobster_file(tmp_path, 30, halts=False)
+    monkeypatch.setattr(payments, "is_terminal", lambda: True)
+    async with embedded_exchange(tmp_path / "x") as local:
+        for number in range(3, 10):
+            await local.verb("accounts", "type", f"ACC{number}", "cash")
+        assert (await play(local, path))["maker"] == "CLIENT2"  # house accounts
+
+        for account in ("ACC1", "ACC2"):
+            await local.verb("kill-switch", "--account", account)
+        steps = await logged_steps(local)
+        refused = await local.command("play", str(path), "--maker", "CLIENT3", stdin="n\n")
+        assert refused.returncode == 1
+        assert "ACC8 may belong to a member" in refused.stderr
+        assert "ACC3" not in refused.stderr
+        assert await logged_steps(local) == steps
+
+        await play(local, path, "--maker", "CLIENT3", "--taker", "CLIENT4")
+        await play(local, path, "--yes")
 
 
 @pytest.mark.embedded
