@@ -29,7 +29,7 @@ from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.config.partitions import FOLDER_PREFIX
 from replicated_exchange.exchange.data_files import ASIDE, SPARE_RECORDS, STORE_FILE
-from replicated_exchange.exchange.lost_events.effects import KINDS, Found, matters
+from replicated_exchange.exchange.lost_events.effects import IN_COPIES, Found, matters
 from replicated_exchange.exchange.records.archive_location import FEW_ATTEMPTS, open_archive
 from replicated_exchange.exchange.service.replicated import ExchangeService
 from replicated_exchange.oms.events import Event
@@ -261,7 +261,7 @@ class _Search:
             copy.certain_seq = max(copy.certain_seq, last * is_certain)
             numbered = enumerate(events, first)
             self._keep(
-                copy, (Found(n, time_ns, e, is_certain) for n, e in numbered if e[0] in KINDS)
+                copy, (Found(n, time_ns, e, is_certain) for n, e in numbered if e[0] in IN_COPIES)
             )
 
     def _keep(self, copy: Copy, events: Iterable[Found]) -> None:
@@ -343,7 +343,7 @@ class _Search:
         for number, _, last_ns, event in events:
             self._check("", number, last_ns)
             last = max(last, number)
-            if event[0] in KINDS:
+            if event[0] in IN_COPIES:
                 self._keep(copy, [Found(number, last_ns, event, number <= copy.certain_seq)])
         first = max(head.by.kept_event_seq + 1, head.first_stored_event_seq)
         if first <= last and self._loss.has(first, last):

@@ -45,6 +45,7 @@ from replicated_exchange.oms.price import format_exactly
 from replicated_exchange.oms.state.kyc import FINAL_STATES
 from replicated_exchange.oms.state.paper_accounts import CLOSING_NOTE, RESET_NOTE
 from replicated_exchange.oms.state.signups import BLOCK_NOTE
+from replicated_exchange.oms.state.users import User
 from replicated_exchange.oms.trading.competition import START_NOTE
 from replicated_exchange.oms.trading.payments import reference_in
 
@@ -58,6 +59,8 @@ KINDS: Final = frozenset(
         ACCOUNTS_DEFINED PAYOUTS_BLOCKED STATUS_SET EMERGENCY_CLOSED
     """.split()  # noqa: SIM905
 )
+IN_COPIES: Final = KINDS | {int(EventKind.USERS_REPORTED)}
+"""The nodes send an operator no reports of users, because those have hashes."""
 _HALTS: Final = TradingState.HALTED, TradingState.EMERGENCY_CLOSED
 STATUS_COMMANDS: Final = CommandKind.SET_STATUS, CommandKind.SET_STATUS_AS_FIRM
 _MARKET: Final = "market"
@@ -141,7 +144,9 @@ class Item(NamedTuple):
 
 
 def matters(event: Event) -> bool:
-    """For an event of KINDS. A dividend has a booking for each holder, which nobody must keep."""
+    """For an event of IN_COPIES. Nobody must keep the booking of a dividend for each holder."""
+    if event[0] == EventKind.USERS_REPORTED:
+        return len(event[4]) == 1  # more are the answer to a query
     if event[0] != EventKind.ACCOUNT_BOOKED:
         return event[0] != EventKind.STATUS_SET or not event[1]
     booked = AccountBooked(*event)
@@ -418,6 +423,35 @@ def _grants(
             for each in _GRANTS if kind == CommandKind.ADD_USER else [kind]:
                 if (key := (each, command[1])) in items:
                     items[key] = items[key]._replace(standing=Standing.DONE)
+    return items.values()
+
+
+def reported_users(events: Iterable[Found]) -> Iterator[tuple[Found, User]]:
+    """The state of a user after each of its changes."""
+    reports = (each for each in events if each.event[0] == EventKind.USERS_REPORTED)
+    return ((each, User(*each.event[4][0])) for each in reports)
+
+
+def own_changes(
+    lost: Iterable[Found], present: Iterable[User], others: Iterable[Item]
+) -> Iterable[Item]:
+    """The users who may have changed their passwords themselves. No operator can compare the
+    hashes, but such a change ends all logins. A generation from after the loss is higher than all
+    lost ones, so a new password takes the user off the list."""
+    generations = {user.name: user.generation for user in present}
+    granted = {(each.time_ns, each.grant[1]) for each in others if each.grant}
+    items: dict[str, Item] = {}
+    for found, user in reported_users(lost):
+        if not user.password:
+            items.pop(user.name, None)
+        elif user.generation > generations.get(user.name, user.generation):
+            generations[user.name] = user.generation
+            if (found.time_ns, user.name) not in granted:
+                text = f"{user.name} has changed the password, a second factor or the address"
+                remedy = (
+                    f"the earlier one is valid again: run `exchange users password {user.name}`"
+                )
+                items[user.name] = _item(found, Subject.ACCESS, text, standing=remedy)
     return items.values()
 
 

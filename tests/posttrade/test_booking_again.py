@@ -16,6 +16,7 @@ from replicated_exchange.cluster.upgrades import Upgrades
 from replicated_exchange.exchange.config.settings import client_tls, node_addresses
 from replicated_exchange.harness.local import WITH_POST_TRADE
 from replicated_exchange.oms.commands import CommandKind as Kind
+from replicated_exchange.oms.events.users import TO_WEB_GATEWAYS
 
 pytestmark = [pytest.mark.embedded, pytest.mark.slow]
 
@@ -430,6 +431,31 @@ async def rest_orders(exchange, *sessions):
 def open_orders(exchange, session):
     states = (each.leader_now().state for each in exchange.partitions)
     return [len(each.sessions[session].open_orders) for each in states]
+
+
+async def test_a_user_who_has_changed_the_password_is_listed_until_it_is_new(tmp_path):
+    async def listed():
+        return [each["text"] for each in (await exchange.verb(*CONFIRM, "--list"))["lost"]]
+
+    async with embedded_exchange(tmp_path / "x") as exchange:
+        await run(exchange, *(f"users add {name} --account ACC1" for name in ("ann", "bob", "cy")))
+        await run(exchange, f"backup {tmp_path}/b", "users password cy")
+        generation = exchange.leader_now().state.users.get("ann").generation
+        for command in (
+            (Kind.CHANGE_PASSWORD, TO_WEB_GATEWAYS, "ann", generation, "new"),
+            (Kind.END_LOGIN, TO_WEB_GATEWAYS, "bob", generation, 1),
+        ):
+            await admin.submit(
+                node_addresses(exchange.config), command, tls=client_tls(exchange.config)
+            )
+        await restore(exchange, tmp_path / "b")
+        of_operator, own = await listed()
+        assert of_operator == "users password cy"
+        assert own.startswith("ann has changed the password")
+        done = await exchange.command(*CONFIRM, "--yes")
+        assert "run `exchange users password ann`" in done.stderr
+        await run(exchange, "users password ann")
+        assert await listed() == [of_operator]
 
 
 @pytest.mark.parametrize("only_home", [False, True])

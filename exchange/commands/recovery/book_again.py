@@ -32,6 +32,8 @@ from replicated_exchange.exchange.lost_events.effects import (
     market_decisions,
     matters,
     opened_account,
+    own_changes,
+    reported_users,
     with_repetitions,
 )
 from replicated_exchange.exchange.lost_events.listing import Undone
@@ -45,6 +47,8 @@ from replicated_exchange.oms.operators.lost_payments import (
 )
 from replicated_exchange.oms.operators.outcomes import Outcome, result_of
 from replicated_exchange.oms.queries import catalog
+from replicated_exchange.oms.queries.users import USERS_PER_PAGE
+from replicated_exchange.oms.state.users import User
 
 _LOOKED_AT: Final = 200
 """A reader does not get every event, so the search for a time looks at several."""
@@ -134,7 +138,22 @@ class Rebooking:
             items = [each for each in items if not self._is_left_to_home(each)]
             added = () if coming is None else {*coming, *_accounts_to_add(items)}
             items = self._with_standings(items, {*map(no_account, added)})
-        return Undone(_with_reversals(items), self._copies, self._loss)
+        items = [*_with_reversals(items), *self._own_changes(items)]
+        return Undone(items, self._copies, self._loss)
+
+    def _own_changes(self, items: Sequence[Item]) -> list[Item]:
+        if self._config.partition:
+            return []
+        lost = [each for each in self._lost if each.event_seq not in self._abandoned]
+        names = sorted({user.name for _, user in reported_users(lost)})
+        present = (
+            User(*row)
+            for first in range(0, len(names), USERS_PER_PAGE)
+            for row in ask_one(
+                self._config, catalog.NAMED_USERS, *names[first : first + USERS_PER_PAGE]
+            )
+        )
+        return [*own_changes(lost, present, items)]
 
     def _is_for_all(self, item: Item) -> bool:
         """Whether this is a further partition, and the item a restriction that holds in all."""
