@@ -36,7 +36,7 @@ async def take_picture(folder: Path, seconds: float, file: Path) -> None:
             await expect(page).to_have_title("✓ Trading · Operations")
             await expect(page.locator(".plot .line").first).to_be_attached()
             await page.screenshot(path=file)
-    Image.open(file).quantize(256).save(file, optimize=True)
+    Image.open(file).quantize(256, Image.Quantize.MAXCOVERAGE).save(file, optimize=True)
 
 
 def main(seconds: str = "300", file: str = str(PICTURE)) -> None:
