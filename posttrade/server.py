@@ -27,7 +27,7 @@ FIGURES: Final = {
     "event_seq": "Last event that the consumer has written",
     "behind": "Events that the consumer has yet to read",
     "waits": "1 while the consumer cannot work; /status has the reason",
-    "is_starting": "1 until the consumer has loaded its position",
+    "is_starting": "1 until the consumer has loaded its cursor",
     "failures": "Attempts of the consumer that have failed",
     "first_event_seq": "First event that the store or the archive has",
     "drafted": "Events that are prepared for the next segment of the archive",

@@ -15,6 +15,7 @@ INTERFACES = ("fix.md", "market-data.md", "ouch.md", "rest.md")
 _CODE = re.compile(r"`[^`\n]+`")
 _LINK = re.compile(r"\]\(([^)\s]+)\)")
 _CITATION = re.compile(r'docs/(\w+/[\w-]+\.md)(?:#([\w-]+)|, "?([A-Z].{0,80}))?')
+_HEADING_FIRST = re.compile(r"""['"]([A-Z][^"]{2,60}?)['"] (?:in|of) docs/(\w+/[\w-]+\.md)""")
 _LINE_BREAK = re.compile(r'"\n\s*f?"|\n\s*(?:#|\*|//)? *')
 
 
@@ -39,9 +40,10 @@ def test_settings_exist(name):
 
 
 def broken_citations(source):
-    """A source names a page as docs/a/b.md, with `#anchor` or with a comma and a heading."""
+    """A source names a page as docs/a/b.md, perhaps with an anchor or a heading."""
     text = _LINE_BREAK.sub(lambda found: "" if found[0][0] == '"' else " ", source)
-    for path, anchor, title in _CITATION.findall(text):
+    heading_first = [(path, "", title) for title, path in _HEADING_FIRST.findall(text)]
+    for path, anchor, title in _CITATION.findall(text) + heading_first:
         page = ROOT / "docs" / path
         if not (
             page.exists()
@@ -67,6 +69,8 @@ def test_messages_alerts_and_comments_cite_pages_and_headings_that_exist():
         ('"(docs/start/install.md, In a "\n    f"checkout): {path}"', False),
         ('# docs/start/install.md, "In a\n# checkout".', False),
         ("docs/start/install.md#extras", False),
+        ("see 'Extras' in docs/start/install.md", False),
+        ('see "Gone" in docs/start/install.md', True),
         ("docs/start/gone.md", True),
         ("docs/start/install.md#gone", True),
         ("docs/start/install.md, Gone", True),

@@ -20,7 +20,7 @@ from replicated_exchange.oms.calendar import zone_named
 HELP: Final = """\
 buy|sell|short QTY SYMBOL PRICE|market   enter an order: buy 100 AAPL 100.05
     further words: day gtc ioc fok opg cls, stop PRICE, trail AMOUNT|PERCENT%,
-    show QTY, min QTY, hidden, post-only, aon
+    show QTY, min QTY, hidden, post-only, aon, midpoint
 replace ORDER [qty N] [price P] [stop P] [trail A] [day|gtc]
 cancel ORDER                             cancel one order
 cancel all [SYMBOL]                      cancel all orders of the web session

@@ -1,5 +1,6 @@
 """The days whose trades can be busted: the current one, the previous one, and up to BUST_DAYS that
-wait for their settlement date. See "Busted trades" in docs/rules/orders.md."""
+wait for their settlement date. See "Which trades can be busted" in
+docs/rules/corporate-actions.md."""
 
 from __future__ import annotations
 

@@ -1,5 +1,5 @@
 """The record of a dividend, and the work of its correction on the accounts, in pieces. See
-"Correcting an action" in docs/rules/corporate-actions.md."""
+"Correct a dividend" in docs/rules/corporate-actions.md."""
 
 from __future__ import annotations
 

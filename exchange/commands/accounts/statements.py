@@ -77,7 +77,7 @@ def statement(
     the exchange's time zone.
 
     With --day or --month it also has the settled and unsettled balances, settlement dates, fails
-    and penalties. That needs the store, whose days are in UTC on an exchange without a schedule.
+    and penalties. That needs the store.
     """
     if as_csv + as_html + wants_json() > 1:
         raise click.UsageError(f"choose --csv{', --html' * as_html} or --json")

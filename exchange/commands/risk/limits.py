@@ -71,8 +71,8 @@ _HELP: Final = {
     "max_orders_per_s": "Orders and replaces of one session in a second.",
     "max_repeats": "Identical orders in a row within a second.",
     "max_volume_bps": "Share of the average daily volume, in 1/100 percent.",
-    "max_concentration_bps": "Share of the equity in one instrument, in 1/100 percent.",
-    "max_sector_bps": "Share of the equity in one sector, in 1/100 percent.",
+    "max_concentration_bps": "Share of the credit in one instrument, in 1/100 percent.",
+    "max_sector_bps": "Share of the credit in one sector, in 1/100 percent.",
 }
 
 
