@@ -170,6 +170,8 @@ async def give(
         has_it = given.answers.keys() if reach == Reach.HALT or closes else ()  # without its relay
         given.missing |= {number: why for number, why in late.items() if number not in has_it}
         if closes:
+            # Under four-eyes approval, a partition cannot take one operator's word for an approval
+            # elsewhere. A partition without a relay then gets CatchUp, which only stops it.
             stop = (int(CommandKind.CATCH_UP),)
             given.stopped = {*await _directly(partitions, late.keys() - has_it, stop, submit)}
         for number in sorted(starts.keys() - given.missing.keys()):

@@ -3,6 +3,7 @@
 Meanwhile its clock stands still, and a cancel gives no other order a turn. New orders wait briefly,
 and are then rejected. Halts and their cancels take effect as they arrive. An opening and the end of
 a day make auctions trade, so they wait until all halts are known.
+The instruments keep their states, because a halt would end delayed orders and need a reopening.
 See docs/operate/partitions.md, "Messages".
 """
 

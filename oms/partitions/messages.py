@@ -157,6 +157,7 @@ def messages_page(
         and partitions.lost_ns
         and (int(Topic.LOSS), "") in peer.versions
     ):
+        # The halt comes first, because the outbox has the old common data before the loss.
         messages.append((0, int(Topic.HALT_FOR_LOSS), "", _HALT_FOR_LOSS.packed(state, target, "")))
     for version in peer.outbox.irange(after, inclusive=(False, True)):
         if len(messages) == MESSAGES_TOGETHER or size > _PAGE_BYTES:

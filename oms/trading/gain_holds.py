@@ -294,6 +294,7 @@ def _lack(state: ExchangeState, account: AccountState, cover: int) -> int | None
         return None
     name, floors = account.name, state.partitions.floors
     # The cover of other sub-accounts counts only when they have confirmed it (`cover_by_others`).
+    # They may have lost it since their last report.
     lack = -cover - state.settlement_credit(name) - min(state.rest_of(name).cover, 0)
     floors.pop(name, None)
     if (before := state.gain_holds.uncovered.get(name)) and _owes_without_a_loan(state, account):

@@ -21,7 +21,8 @@ from replicated_exchange.oms.state.partitions import Topic
 from replicated_exchange.oms.trading.partition_cash import wake_payout
 
 REPEATS_NS: Final = 3 * 10**9 // 2
-"""During market hours, a partition states unchanged prices again with the first tick after this."""
+"""During market hours, a partition states unchanged prices again with the first tick after this.
+Home could not otherwise tell a quiet partition from a silent one."""
 SILENT_NS: Final = 5 * 10**9
 ANSWER_NS: Final = 2 * 10**9
 _NO_REQUEST: Final = Request()
