@@ -83,7 +83,7 @@ class SignupSection(SignupSettings):
     max_volume_bps: _Rate = 0
     """Its share of the average daily volume, in 1/100 percent."""
     max_concentration_bps: _Rate = 0
-    """Share of its equity that one position may be worth, in 1/100 percent."""
+    """Share of its credit that one position may be worth, in 1/100 percent."""
     max_sector_bps: _Rate = 0
     """The same for all positions of one sector."""
     breach_action: Annotated[BreachAction, BY_NAME] = BreachAction.WARN

@@ -87,7 +87,7 @@ class Limits(NamedTuple):
     max_volume_bps: int = 0
     """Share of the average daily volume that an account may have open and traded in a day."""
     max_concentration_bps: int = 0
-    """Share of the equity that one position may be worth, open orders included."""
+    """Share of the credit that one position may be worth, open orders included."""
     max_sector_bps: int = 0  # as max_concentration_bps, for all positions of one sector
     breach_action: int = 0  # a BreachAction; 0: WARN
     max_day_loss: int = 0
