@@ -119,8 +119,8 @@ def apply(config: Config, changes: bool, yes: bool) -> None:
     gateway's user. Without an operator's certificate it changes only that machine's gateways.
 
     A FIX session or OUCH user that the file no longer has is logged out everywhere, and all its
-    open orders are canceled. At a terminal the command asks first. If the file is not beside the
-    data folder, as in an operator's folder, it may be an old copy, so this needs --changes.
+    open orders are canceled. At a terminal the command asks first. If the file's data_dir does
+    not exist, as on an operator's machine, the file may be an old copy, so this needs --changes.
     """
     if config.partitions and named_partition() is not None:
         raise click.UsageError("the file applies to all partitions: leave out --partition")
