@@ -47,7 +47,7 @@ def test_a_failed_run_writes_no_page_and_continues_where_it_has_failed(tmp_path,
         "RECORD": tmp_path / "recorded.json",
         "_UNFINISHED": tmp_path / "unfinished.json",
         "_git": lambda *words: "0123abcd" if words[0] == "rev-parse" else "",
-        "calibrate": lambda _: {"python_loop_ms": 20},
+        "calibrate": lambda _: {"python_loop_ms": 20, "fdatasync_us": 300},
     }.items():
         monkeypatch.setattr(figures, name, value)
 
@@ -56,3 +56,12 @@ def test_a_failed_run_writes_no_page_and_continues_where_it_has_failed(tmp_path,
     assert CliRunner().invoke(figures.main).exit_code == 0
     assert runs.read_text().split() == ["a", "b", "b"]
     assert ("0123abcd" in page.read_text(), "old" in page.read_text()) == (True, False)
+
+
+@pytest.mark.parametrize(
+    ("stolen", "runs"), [([0.01, 0], 1), ([0.4, 0.01, 0], 2), ([0.4, 0.3, 0.2, 0], 3)]
+)
+def test_a_run_that_the_host_has_disturbed_is_repeated_at_most_twice(stolen, runs, monkeypatch):
+    results = iter({"stolen_share": share} for share in stolen)
+    monkeypatch.setattr(figures, "_measured", lambda _: next(results))
+    assert figures._undisturbed("a command") == {"stolen_share": stolen[runs - 1]}

@@ -16,6 +16,7 @@ from bench.figures.measurements import MEASUREMENTS
 from bench.figures.tables import Facts, with_tables
 from replicated_exchange.harness.bench.calibration import calibrate
 from replicated_exchange.harness.bench.figures import host_facts
+from replicated_exchange.harness.bench.machine_use import REPEATS_MAX, is_disturbed
 from replicated_exchange.harness.bench.rig import temporary_folder
 
 ROOT: Final = Path(__file__).resolve().parents[2]
@@ -53,6 +54,13 @@ def _measured(command: str) -> Facts:
     return {"command": command, **facts}
 
 
+def _undisturbed(command: str) -> Facts:
+    for _ in range(REPEATS_MAX):
+        if not is_disturbed(result := _measured(command)):
+            return result
+    return _measured(command)
+
+
 def measure() -> Facts:
     """Run all measurements. An interrupted run of the same commit continues."""
     if changed := _git("diff", "--name-only", "HEAD", "--", ":!*.md", ":!bench/figures"):
@@ -64,7 +72,7 @@ def measure() -> Facts:
     _UNFINISHED.parent.mkdir(exist_ok=True)
     for name, command in MEASUREMENTS.items():
         if name not in record["results"]:
-            record["results"][name] = _measured(command)
+            record["results"][name] = _undisturbed(command)
             _UNFINISHED.write_text(json.dumps(record))
     return record
 

@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterator, Sequence
 from statistics import median
 from typing import Any, Final
 
-from bench.figures.measurements import FAILOVER, LATENCY, PEAK, WEB, WHOLE
+from bench.figures.measurements import FAILOVER, LATENCY, MEASUREMENTS, PEAK, WEB, WHOLE
 
 Facts = dict[str, Any]
 Rows = Iterator[Sequence[str]]
@@ -37,7 +37,7 @@ def _p50_p99(times_us: Facts) -> str:
 
 def _variants(run: Facts, command: str) -> Iterator[tuple[str, Facts]]:
     """The measurements that add options to a command: these options, and the result."""
-    for each in run.values():
+    for each in (run[name] for name in MEASUREMENTS):
         if each["command"].startswith(f"{command} "):
             yield f"`{each['command'].removeprefix(command).strip()}`", each
 
@@ -260,6 +260,7 @@ def _conditions(record: Facts) -> Rows:
     yield "processor", f"{host['usable_cpus']} cores of {host['cpu']}"
     yield "software", f"Python {host['python']}, {build} the compiled core"
     yield "a fixed loop of Python", f"{rounded(record['calibration']['python_loop_ms'])} ms"
+    yield "an fdatasync", _us(record["calibration"]["fdatasync_us"])
     yield "most time that the host took from a load", f"{100 * stolen:.1f} %"
 
 
