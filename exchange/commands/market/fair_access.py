@@ -88,9 +88,9 @@ def show_report(
     """Show the measured delay, and the latency and the won races of each firm.
 
     Orders of several firms race if they are on one side and wait at the same time. A firm's lag is
-    the time by which it reached the log later than the first firm of a race. `halts` counts the
-    uses of a firm's own kill switch while its orders waited. A follower sends the events, so the
-    report does not slow trading. --from also takes the number of an event.
+    the time by which it reached the log later than the first firm of a race. `halts` counts how
+    often a firm's own kill switch or risk controls acted while its orders waited. A follower sends
+    the events, so the report does not slow trading. --from also takes the number of an event.
     """
     kinds = int(EventKind.ORDER_RELEASED), int(EventKind.HALT_LOCKED)
     places, races = [partition_with(config, symbol)] if symbol else concerned(config), Races()
