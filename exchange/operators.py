@@ -11,7 +11,7 @@ import getpass
 import os
 import re
 import tempfile
-from collections.abc import Callable
+from collections.abc import Callable, Container
 from pathlib import Path
 from typing import Any, Final
 
@@ -22,6 +22,7 @@ from replicated_exchange.exchange.certificates import add_certificate
 from replicated_exchange.exchange.config.file import FILE_NAME, LISTS, TABLES, Config
 from replicated_exchange.exchange.config.keys import keys_of
 from replicated_exchange.exchange.config.settings import AUTHORITY, certificate_names
+from replicated_exchange.exchange.config.text import ALWAYS_WRITTEN
 
 _NAME: Final = re.compile("[A-Za-z0-9_-]{1,20}")
 
@@ -92,14 +93,14 @@ def operator_text(config: Config, name: str) -> str:
         lines += [f"\n[{table}]\n", *_keys(getattr(config, table))]
     for table in LISTS:
         for member in getattr(config, table):
-            lines += [f"\n[[{table}]]\n", *_keys(member)]
+            lines += [f"\n[[{table}]]\n", *_keys(member, ALWAYS_WRITTEN.get(table, ()))]
     return "".join(lines)
 
 
-def _keys(section: Any) -> list[str]:
-    """The keys that are neither secret nor at their default."""
+def _keys(section: Any, always: Container[str] = ()) -> list[str]:
+    """The keys that are not secret, and are either in `always` or not at their default."""
     return [
-        f"{name} = {kind.write(value)}\n"
+        f"{name} = {kind.write(getattr(section, name))}\n"
         for name, (kind, default, is_secret) in keys_of(type(section)).items()
-        if not is_secret and (value := getattr(section, name)) != default
+        if not is_secret and (name in always or getattr(section, name) != default)
     ]

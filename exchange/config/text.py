@@ -69,11 +69,11 @@ _SHOWN: Final[dict[str, dict[str, str]]] = {
     "ouch_users": {"username": "", "password": "plain text: only for tests", "account": ""},
 }
 """The keys in the file and their comments, by table; of a list, those of its first member."""
-_ALWAYS: Final = {
+ALWAYS_WRITTEN: Final = {
     "instruments": ("symbol", "reference_price"),
     "accounts": ("account", "firm", "type"),
 }
-"""The keys of all further members. A default for one of them would cause a warning."""
+"""The keys of all further members. A default for one of them would be warned of or refused."""
 _RETENTIONS: Final = {
     "kept_days": "older records are removed",
     "holds_events": "the nodes delete no event that the store or the ledger lacks",
@@ -125,7 +125,7 @@ def default_text(
     for table in LISTS:
         members = () if table == "instruments" and instruments_file else getattr(config, table)
         firsts += [f"[[{table}]]\n{_lines(one, _SHOWN.get(table, {}), {})}" for one in members[:1]]
-        always = dict.fromkeys(_ALWAYS.get(table, ()), "")
+        always = dict.fromkeys(ALWAYS_WRITTEN.get(table, ()), "")
         others += [f"[[{table}]]\n{_lines(one, always, {})}" for one in members[1:]]
     return "".join([*parts, _NEW_EXCHANGE, "\n".join(firsts), _OTHERS, *others])
 

@@ -19,6 +19,7 @@ from replicated_exchange.exchange.config.risk import ledger_command, margin_comm
 from replicated_exchange.exchange.config.text_file import first_line
 from replicated_exchange.exchange.config.warnings import exchange_warnings
 from replicated_exchange.exchange.new_folder import write_exchange_folder
+from replicated_exchange.exchange.operators import operator_text
 from replicated_exchange.play.members import Wishes, _read_passwords
 
 CLIENTS = {
@@ -236,6 +237,15 @@ def test_a_new_exchange_refuses_the_defaults_that_an_old_file_keeps(listed, tmp_
     with pytest.raises(ConfigError, match=r"routing\.round_lot"):
         parse(new | {"routing": protection})
     assert parse(new | {"routing": protection | {"round_lot": 1}}).routing.protection
+
+
+def test_the_file_of_an_operator_is_accepted_like_that_of_its_exchange(tmp_path):
+    made = CliRunner().invoke(cli, ["init", str(tmp_path), "--tls", "--operator", "kim"])
+    assert made.exit_code == 0
+    config = load(tmp_path)
+    hers = parse(tomllib.loads(operator_text(config, "ann")))
+    assert (hers.accounts, hers.instruments) == (config.accounts, config.instruments)
+    assert hers.file_warnings == []
 
 
 def test_the_export_of_a_broker_gives_positions(tmp_path):
