@@ -15,7 +15,7 @@ INTERFACES = ("fix.md", "market-data.md", "ouch.md", "rest.md")
 _CODE = re.compile(r"`[^`\n]+`")
 _LINK = re.compile(r"\]\(([^)\s]+)\)")
 _CITATION = re.compile(r'docs/(\w+/[\w-]+\.md)(?:#([\w-]+)|, "?([A-Z].{0,80}))?')
-_HEADING_FIRST = re.compile(r"""['"]([A-Z][^"]{2,60}?)['"] (?:in|of) docs/(\w+/[\w-]+\.md)""")
+_HEADING_FIRST = re.compile(r"""(['"])([A-Z][^"]{2,60}?)\1 (?:in|of) docs/(\w+/[\w-]+\.md)""")
 _LINE_BREAK = re.compile(r'"\n\s*f?"|\n\s*(?:#|\*|//)? *')
 
 
@@ -42,7 +42,7 @@ def test_settings_exist(name):
 def broken_citations(source):
     """A source names a page as docs/a/b.md, perhaps with an anchor or a heading."""
     text = _LINE_BREAK.sub(lambda found: "" if found[0][0] == '"' else " ", source)
-    heading_first = [(path, "", title) for title, path in _HEADING_FIRST.findall(text)]
+    heading_first = [(path, "", title) for _, title, path in _HEADING_FIRST.findall(text)]
     for path, anchor, title in _CITATION.findall(text) + heading_first:
         page = ROOT / "docs" / path
         if not (

@@ -1,4 +1,4 @@
-"""The correction of a dividend, and the withdrawal of announced dates. See "Correcting an action"
+"""The correction of a dividend, and the withdrawal of announced dates. See "Correct a dividend"
 in docs/rules/corporate-actions.md. Each `check_...` raises RefusedError and changes nothing."""
 
 from __future__ import annotations
