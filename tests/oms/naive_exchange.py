@@ -266,6 +266,7 @@ class NaiveExchange(
         if tif not in (0, 1, 2, 3, 4, 6, 7):
             return (6, tif, "")
         order = self.new_order(owner, "", symbol, side, kind, tif, quantity, price, 0, terms)
+        self.last_checked = order
         return (
             self.quantity_refusal(instrument, account, quantity, (symbol, side))
             or self.price_refusal(instrument, account, order, kind in (2, 4))
@@ -310,6 +311,8 @@ class NaiveExchange(
         self, owner, name, symbol, side, kind, tif, quantity, price, group, terms, memo, dies=0
     ):
         order = self.new_order(owner, name, symbol, side, kind, tif, quantity, price, group, terms)
+        if "at_best" in self.last_checked:
+            order["at_best"] = self.last_checked["at_best"]
         self.last_number += 1
         order["id"] = order["ref"] = self.last_number
         return self.accept(order, memo, dies)

@@ -238,7 +238,7 @@ class NaiveFairAccess:
             )
             if is_cancel or not self.queue_of(command[1]):
                 return None
-        return self.queue(command) + self.serve(1)
+        return self.queue(command) + self.serve(100)
 
     def queue(self, command):
         owner = command[1]

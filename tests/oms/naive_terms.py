@@ -27,7 +27,7 @@ class NaiveTerms:
         t, kind, tif = order["terms"], order["kind"], order["tif"]
         instrument = self.instruments[order["symbol"]]
         tick, lot, bits = instrument["tick"], instrument["lot"], t["bits"]
-        yield bool(bits & MIDPOINT_BOOK), (105, "no instrument of these runs has one", "")
+        yield bool(bits & MIDPOINT_BOOK), (105, "?", "?")  # no instrument of these runs has one
         yield kind in (3, 4, 80) and tif not in REST, (6, tif, "")
         yield kind == 75 and tif not in (*REST, 3), (6, tif, "")
         expire = t["expire"]

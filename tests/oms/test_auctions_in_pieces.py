@@ -11,7 +11,7 @@ from replicated_exchange.cluster.interface import AppliedBatch
 from replicated_exchange.marketdata.feed import ItchFeed
 from replicated_exchange.marketdata.tools.validator import StreamValidator
 from replicated_exchange.oms.commands import CommandKind as Kind
-from replicated_exchange.oms.events import EventKind, SystemEventCode
+from replicated_exchange.oms.events import CancelReason, EventKind, SystemEventCode
 from replicated_exchange.oms.events import TradingState as State
 from replicated_exchange.oms.state import cancels, work
 from replicated_exchange.oms.state.price_protection_rules import ProtectionRules
@@ -76,7 +76,20 @@ def two_days(market: Auctions, seed: int) -> None:
 
 
 def comparable(events: list) -> list:
-    return [event for event in events if event[0] not in OF_PIECES]
+    """Exits follow their position after each command or piece, so their events go to the end."""
+    others, of_exits, numbers = [], [], set()
+    for event in events:
+        is_report = event[0] in (EventKind.ORDER_CANCELED, EventKind.ORDER_REDUCED)
+        is_of_book = event[0] in (EventKind.BOOK_DELETED, EventKind.BOOK_REDUCED)
+        if is_report and getattr(event, "reason", 0) == CancelReason.POSITION_REDUCED:
+            numbers = {event.order_reference_number}
+            of_exits.append(event)
+        elif is_of_book and event[3] in numbers:
+            of_exits.append(event)
+        elif event[0] not in OF_PIECES:
+            numbers = set()
+            others.append(event)
+    return others + of_exits
 
 
 @pytest.mark.slow

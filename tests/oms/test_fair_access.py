@@ -19,6 +19,7 @@ from twin_runs import script_of
 
 from replicated_exchange import native
 from replicated_exchange.cluster.codec import pack
+from replicated_exchange.oms import dispatch
 from replicated_exchange.oms.commands import CommandKind as Kind
 from replicated_exchange.oms.events import CancelReason, EventKind
 from replicated_exchange.oms.handlers import fair_access as fair_commands
@@ -48,6 +49,7 @@ def script_for(seed: int, count: int) -> list[tuple[int, tuple]]:
 def compare_with_the_model(seed: int, monkeypatch) -> None:
     """A seed whose first commands delay few orders gets a longer run as well."""
     monkeypatch.setattr(fair_access, "ORDERS_PER_FIRM", 3)
+    monkeypatch.setattr(dispatch, "_NEWCOMER_UNITS", 10**9)  # the oracle has no budget
     for count in (500, 2_000):
         oracle = NaiveLinks(sessions.CLOSED_ORDERS_KEPT)
         oracle.delayed_per_firm = 3
