@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 from support.stories import read_stories
 
+from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.config.members import DropCopySessionSection
 from replicated_exchange.exchange.config.sections import Addresses, Fix, MarketData
 from replicated_exchange.exchange.config.trading_day import TradingDaySection
@@ -20,6 +21,7 @@ PAGE = (ROOT / "docs/connect/fix.md").read_text(encoding="utf-8")
 EXAMPLES = re.findall(r"<!-- (\w+) -->\n```\n(.*?)```", PAGE, re.DOTALL)
 assert EXAMPLES, "the page marks each example with the name of its story"
 SECTIONS = (
+    Config,
     Addresses,
     Fix,
     MarketData,
