@@ -10,8 +10,6 @@ import click
 from replicated_exchange.cluster.identity import rules_text
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.tools import admin
-from replicated_exchange.exchange.commands import payments
-from replicated_exchange.exchange.commands.cluster.upgrade_advice import advice, make_offers
 from replicated_exchange.exchange.commands.nodes import operator_name, reason
 from replicated_exchange.exchange.commands.options import (
     Failed,
@@ -96,6 +94,9 @@ def _differing_sites(config: Config) -> list[str]:
 
 def _protections(config: Config, *, may_offer: bool) -> list[str]:
     """The rules have switched, so a leader that is lost now must not fail the command."""
+    from replicated_exchange.exchange.commands import payments
+    from replicated_exchange.exchange.commands.cluster.upgrade_advice import advice, make_offers
+
     try:
         if may_offer and payments.is_terminal():
             make_offers(config)
