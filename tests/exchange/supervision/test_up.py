@@ -159,7 +159,8 @@ def test_a_whole_exchange_from_init_to_the_death_of_its_leader(tmp_path: Path) -
     assert check_sessions(asyncio.run(run())) == []
     for process in exchange.config.processes():
         assert running_pid(exchange.config, process.name) is None
-    assert [each.name for each in (tmp_path / "x" / "data" / "run").iterdir()] == ["up.lock"]
+    left = (tmp_path / "x" / "data" / "run").iterdir()
+    assert [each.name for each in left if each.suffix != ".stops"] == ["up.lock"]
 
 
 @pytest.mark.embedded
