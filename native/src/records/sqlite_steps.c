@@ -1,6 +1,6 @@
 /* SQLite writes and shrinks its files in the steps of cluster/machine/disk_steps.py.
  *
- * A commit or a checkpoint is one call, in which no Python runs. So the core replaces two system
+ * A commit or a checkpoint is one call, in which no Python runs. So the core replaces the writing
  * calls of SQLite's unix VFS. They use SQLite's own descriptor, because closing a second one would
  * drop the locks of the process. No byte of a file differs. */
 #include "records.h"
@@ -48,13 +48,21 @@ static bool end_step(int descriptor, bool syncs)
 
 /* The kernel reports a failed write only once. So a failed step fails this write, and with it the
  * transaction or the checkpoint. The step comes first: a commit that fails must not be complete. */
-static ssize_t write_in_steps(int descriptor, const void *data, size_t size, off_t offset)
+static bool prepare_write(int descriptor, size_t size)
 {
     size_t end = atomic_fetch_add(&written_bytes[(unsigned)descriptor % COUNTERS], size) + size;
-    if (end % step_bytes < size && will_reach_disk(descriptor) &&
-        !end_step(descriptor, end % sync_bytes < size))
-        return -1;
-    return pwrite(descriptor, data, size, offset);
+    return end % step_bytes >= size || !will_reach_disk(descriptor) ||
+           end_step(descriptor, end % sync_bytes < size);
+}
+
+static ssize_t pwrite_in_steps(int descriptor, const void *data, size_t size, off_t offset)
+{
+    return prepare_write(descriptor, size) ? pwrite(descriptor, data, size, offset) : -1;
+}
+
+static ssize_t write_in_steps(int descriptor, const void *data, size_t size)
+{
+    return prepare_write(descriptor, size) ? write(descriptor, data, size) : -1;
 }
 
 /* SQLite cuts off only bytes that no longer count. A log that it empties is the exception: after a
@@ -84,9 +92,10 @@ static bool replace_calls(const char *path, size_t step, size_t sync)
     step_bytes = step;
     sync_bytes = sync;
     atomic_thread_fence(memory_order_seq_cst); /* other threads may be writing */
-    /* A build uses one of the first two. */
-    vfs->set_system_call(vfs, "pwrite", (SystemCall)write_in_steps);
-    vfs->set_system_call(vfs, "pwrite64", (SystemCall)write_in_steps);
+    /* A build uses one of the first three. */
+    vfs->set_system_call(vfs, "write", (SystemCall)write_in_steps);
+    vfs->set_system_call(vfs, "pwrite", (SystemCall)pwrite_in_steps);
+    vfs->set_system_call(vfs, "pwrite64", (SystemCall)pwrite_in_steps);
     vfs->set_system_call(vfs, "ftruncate", (SystemCall)shrink_in_steps);
     return true;
 }
