@@ -259,7 +259,9 @@ class Archiver:
                 await self._call(draft.continue_in, self._drafts)
             else:
                 await self._discard_ahead()
-            node_id = await self._gather(draft, leader, holding, first)
+            # Until this segment exists, a recovery from the archive would bring void events back.
+            voids_events = self._last is not None and after < self._last.last_event
+            node_id = await self._gather(draft, leader, holding, first, is_urgent=voids_events)
             async with self._read_ahead(draft, leader).reading(self._nodes, node_id):
                 await self._seal(archive, draft, leader, after)
                 await self._call(self._upload, archive)
@@ -356,8 +358,11 @@ class Archiver:
         same_time = event_seq < segment.last_event or records[0].time_ns == segment.last_time_ns
         return same_time and records[0].term == segment.epoch_of(event_seq)
 
-    async def _gather(self, draft: Draft, leader: LogFacts, holding: Holding, first: int) -> int:
-        """Fill a draft with events until it is due. Return the node that was read last."""
+    async def _gather(
+        self, draft: Draft, leader: LogFacts, holding: Holding, first: int, *, is_urgent: bool
+    ) -> int:
+        """Fill a draft with events until it is due, which an urgent one is once it has caught up.
+        Return the node that was read last."""
         node_id, chosen_s, polled = holding.node_id, system.monotonic(), first
         while True:
             facts, records = await self._nodes.records(node_id, first)
@@ -376,8 +381,7 @@ class Archiver:
                 await self._report()
             if not self._behind:
                 is_wanted = draft.first and draft.first.first_event_seq <= self._flush_through
-                ends_copy = draft.first and self._last_own is not self._last
-                if is_wanted or ends_copy or draft.is_due(system.time_ns()):
+                if is_wanted or (is_urgent and draft.first) or draft.is_due(system.time_ns()):
                     return node_id
                 is_busy, polled = first - polled >= BUSY_EVENTS, first
                 await asyncio.tasks.sleep(BUSY_POLL_S if is_busy else _POLL_S)

@@ -280,6 +280,33 @@ async def test_a_recovery_names_a_restore_that_nobody_has_confirmed(tmp_path):
 
 
 @embedded
+async def test_a_confirmed_loss_is_archived_at_once_so_that_no_recovery_brings_it_back(tmp_path):
+    async def cash():
+        return (await lab.verb("accounts", "show", "ACC1"))["cash"]
+
+    async with archive_lab(tmp_path / "x", ARCHIVE) as lab:
+        await lab.start()
+        await lab.verb("backup", tmp_path / "backup")
+        before = await cash()
+        await lab.verb("accounts", "deposit", "ACC1", 900_000, "--reference", "slip", "--yes")
+        await lab.flush()
+        assert await cash() != before
+        await restore_in_place(lab, tmp_path / "backup")
+        await lab.verb("confirm-restore", "--yes", "--leave-out", "all")
+        await asyncio.sleep(2)
+        archived = stored(lab)
+        await lab.verb("market", "halt", "MSFT")  # later events wait for their segment as usual
+        await asyncio.sleep(30)
+        assert stored(lab) == archived
+        await lab.local.kill("posttrade")
+        await lab.stop()
+        await lab.verb("reset", "--for-restore", "--yes")
+        await lab.verb("restore", tmp_path / "backup", "--time", "latest", "--yes")
+        await lab.start()
+        assert await cash() == before
+
+
+@embedded
 @pytest.mark.services
 async def test_a_rehearsal_does_not_fight_the_running_exchange(tmp_path, postgres_server):
     url = postgres_server.url(postgres_server.new_database(), with_password=False)

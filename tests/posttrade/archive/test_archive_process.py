@@ -158,11 +158,13 @@ async def test_an_archive_replays_every_moment_and_outlives_a_restore(tmp_path):
         await lab.stop()
 
     parts = lab.archive.segments()
-    assert [span.last_event for span in history(parts)][-2:] == [kept, end]
+    *_, restored, confirmed, last = (span.last_event for span in history(parts))
+    assert (restored, last) == (kept, end)
+    assert lost < confirmed < end
     assert sum(day["lost_events"] for day in invoke("archive", "list", folder)[1]["days"]) == (
         lost - kept
     )
-    assert "snapshot" in parts[-1].files
+    assert "snapshot" in parts[-2].files
     content = b"".join(lab.archive.read(part, name) for part in parts for name in part.files)
     assert b"ann" in content
     assert not [each for each in (*secrets, b"scrypt") if each in content]

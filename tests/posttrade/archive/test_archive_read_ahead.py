@@ -82,11 +82,11 @@ async def test_the_archive_keeps_up_beside_slow_segments_and_loses_nothing(tmp_p
             raise OSError(errno.ENOSPC, "full")
         return add(draft, records)
 
-    async def failing_gather(archiver, draft, *more):
+    async def failing_gather(archiver, draft, *more, **named):
         if draft.events and state.fault == "node":
             state.fault = ""
             raise NodeFailure("it has stopped")
-        return await gather(archiver, draft, *more)
+        return await gather(archiver, draft, *more, **named)
 
     async def has_drafted(event_seq):
         return (await lab.part_status("archive"))["drafted_event_seq"] >= event_seq
