@@ -69,7 +69,7 @@ def console(
         if sys.stdin.isatty():
             who = f"{me['user']} is {me['role']} of account {me['account']}"
             tell(f"{who} at {gateways.url}. `help` lists the commands.")
-            Prompt(session, gateways, me["user"], _symbols(desk)).run()
+            Prompt(session, gateways, me["user"], session.symbols).run()
             is_good = True
         else:
             is_good = run_script(
@@ -128,7 +128,7 @@ def _secret(name: str) -> str:
 
 
 def _symbols(desk: Desk) -> list[str]:
-    """For completion only, so the prompt also starts without them."""
+    """For completion and spelling only, so the console also starts without them."""
     try:
         return [each["symbol"] for each in desk.read("/v1/instruments")["instruments"]]
     except Refused:

@@ -7,7 +7,7 @@ price needs the word `market`.
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from typing import Any, Final
 
 from replicated_exchange.exchange.typed_numbers import ungrouped
@@ -58,10 +58,10 @@ def _set_price(body: dict[str, Any], word: str, value: str) -> None:
     _set(body, field, _price(value), word)
 
 
-def symbol(word: str) -> str:
+def symbol(word: str, spelled: Callable[[str], str]) -> str:
     if not re.fullmatch("[!-~]{1,8}", word):
         raise Mistake(f"{word!r} is not a symbol: symbols have 1 to 8 characters, such as AAPL")
-    return word.upper()
+    return spelled(word)
 
 
 def order_id(word: str) -> str:
@@ -70,11 +70,14 @@ def order_id(word: str) -> str:
     return word
 
 
-def new_order(side: str, words: Sequence[str]) -> dict[str, Any]:
+def new_order(
+    side: str, words: Sequence[str], spelled: Callable[[str], str] = str.upper
+) -> dict[str, Any]:
     """The body of POST /v1/orders for the words behind `buy`, `sell` or `short`."""
     if len(words) < 3:
         raise Mistake(f"give a quantity, a symbol, and a price or `market`; {_ORDER_EXAMPLE}")
-    body = {"side": SIDES[side], "quantity": quantity(words[0]), "symbol": symbol(words[1])}
+    shares, name = quantity(words[0]), symbol(words[1], spelled)
+    body: dict[str, Any] = {"side": SIDES[side], "quantity": shares, "symbol": name}
     rest = (part for word in words[2:] if (part := word.lower().removeprefix("@")))
     for word in rest:
         if word in _TIMES:

@@ -110,6 +110,21 @@ class Session:
             fill = fill.replace("fill", "BUSTED: fill")
         return [*lines, f"* {fill}{order_text(update)}"]
 
+    def _symbol(self, word: str) -> str:
+        return language.symbol(word, self._spelled)
+
+    def _spelled(self, word: str) -> str:
+        """The word in capitals, unless an instrument is spelled exactly like it."""
+        return word if word.isupper() or word in self.symbols else word.upper()
+
+    @cached_property
+    def symbols(self) -> list[str]:
+        """For completion and spelling only, so the console also works without them."""
+        try:
+            return [each["symbol"] for each in self.desk.read("/v1/instruments")["instruments"]]
+        except Refused:
+            return []
+
     # --- changes ---
 
     def _send(self, words: Sequence[str], method: str, path: str, body: Order | None = None) -> Any:
@@ -130,7 +145,7 @@ class Session:
             del self._shown[next(iter(self._shown))]
 
     def _enter(self, side: str, *words: str) -> None:
-        body = language.new_order(side, words)
+        body = language.new_order(side, words, self._spelled)
         self._show(self._send((side, *words), "POST", "/v1/orders", body))
 
     def _replace(self, *words: str) -> None:
@@ -139,7 +154,7 @@ class Session:
 
     def _cancel(self, *words: str) -> None:
         if words[0].lower() == "all":
-            query = f"?{urlencode({'symbol': language.symbol(words[1])})}" if words[1:] else ""
+            query = f"?{urlencode({'symbol': self._symbol(words[1])})}" if words[1:] else ""
             answer = self._send(("cancel", *words), "DELETE", f"/v1/orders{query}")
             tell(f"{counted(answer['canceled'], 'order')} canceled")
             if pending := answer.get("pending"):
@@ -176,14 +191,14 @@ class Session:
         if len(symbols := words[wants_all:]) > 1:
             raise Mistake("usage: orders [all] [SYMBOL]")
         if symbols:
-            query["symbol"] = language.symbol(symbols[0])
+            query["symbol"] = self._symbol(symbols[0])
         page = self.desk.read(f"/v1/orders?{urlencode(query)}")
         columns = {"order": "orderId", "side": "side", "shares": "quantity", "symbol": "symbol"}
         columns |= {"price": "price", "type": "type", "tif": "timeInForce", "filled": "filledQty"}
         columns |= {"status": "status"}
-        for name in ("book", "session"):
-            if any(order.get(name) for order in page["orders"]):
-                columns[name] = name
+        for heading, key in {"stop": "stopPrice", "book": "book", "session": "session"}.items():
+            if any(order.get(key) for order in page["orders"]):
+                columns[heading] = key
         self._table(
             _title("Orders" if wants_all else "Open orders", page, "orders"),
             page["orders"],
@@ -213,7 +228,7 @@ class Session:
             tell(f"MARGIN CALL: {', '.join(f'{k} {v}' for k, v in facts['call'].items() if v)}")
 
     def _market(self, kind: str, word: str, query: str = "") -> dict[str, Any]:
-        return self.desk.read(f"/v1/{kind}/{quote(language.symbol(word), safe='')}{query}")
+        return self.desk.read(f"/v1/{kind}/{quote(self._symbol(word), safe='')}{query}")
 
     def _book(self, word: str, depth: str = "5") -> None:
         print_book(self._market("book", word, f"?depth={language.quantity(depth)}"))

@@ -54,6 +54,9 @@ class Handler(BaseHTTPRequestHandler):
     server: Gateway
 
     def do_GET(self) -> None:
+        if self.path == "/v1/instruments":
+            self._write(200, {"instruments": [{"symbol": "AAPL"}, {"symbol": "BRKb"}]})
+            return
         found = self.server.found
         self._write(200, {"hasLeader": self.server.has_leader, "orders": found, **dict(*found)})
 
@@ -140,6 +143,19 @@ def test_an_order_without_an_answer_is_unknown_and_is_not_sent_again(
     session.run("check")
     assert "known now:\norder 7: buy 10 AAPL 99.50: open" in capsys.readouterr().out
     assert (len(gateway.changes), session.desk.unknown) == (1, {})
+
+
+def test_a_symbol_is_read_in_capitals_unless_it_is_listed_as_typed(gateway, session) -> None:
+    assert run_script(session, ["buy 1 BRKb 9", "buy 1 aapl 9"])
+    assert [each["symbol"] for each in gateway.changes] == ["BRKb", "AAPL"]
+
+
+def test_the_list_of_orders_has_stop_prices_if_there_are_any(gateway, session, capsys) -> None:
+    for more, is_shown in ({}, False), ({"stopPrice": "97.25"}, True):
+        gateway.found = [ORDER | {"nextCursor": None} | more]
+        assert session.run("orders")
+        printed = capsys.readouterr().out
+        assert ("stop" in printed.lower(), "97.25" in printed) == (is_shown, is_shown)
 
 
 def test_a_lost_answer_is_found_by_reading(gateway: Gateway, session: Session) -> None:
