@@ -6,7 +6,7 @@ import asyncio
 import json
 import re
 from contextlib import asynccontextmanager
-from itertools import count
+from itertools import count, cycle, islice
 from urllib.request import urlopen
 
 from click.testing import CliRunner
@@ -41,6 +41,29 @@ def invoke(*words):
     return result.return_value or 0, json.loads(result.stdout)
 
 
+async def _as_gateway(config):
+    tls = client_tls(config, "gateway-fix")
+    client = ClusterClient("fix-1", node_addresses(config), on_batch=len, tls=tls)
+    await client.start()
+    return client
+
+
+async def enter_orders(config, orders):
+    """Each is (name, symbol, side, price), for one share. CLIENT1 buys, and CLIENT2 sells."""
+    client = await _as_gateway(config)
+    for session in "CLIENT1", "CLIENT2":
+        client.submit(OpenSession(CommandKind.OPEN_SESSION, session, "fix-1", False, True))
+    for place, (name, symbol, side, price) in enumerate(orders):
+        fields = f"CLIENT{side}", place + 2, "", name, symbol, side, 2, 0, 1, price
+        client.submit(EnterOrder(CommandKind.ENTER_ORDER, *fields))
+        if place % 10 == 9 or place == len(orders) - 1:
+            await wait_for(lambda: not client.pending, "the orders are answered", 30, 0.001)
+    for session in "CLIENT1", "CLIENT2":  # else the leader closes them at some later moment
+        client.submit(CloseSession(CommandKind.CLOSE_SESSION, session, "fix-1"))
+    await wait_for(lambda: not client.pending, "the sessions are closed", 30, 0.001)
+    await client.close()
+
+
 class Lab:
     def __init__(self, local):
         self.local = local
@@ -71,18 +94,12 @@ class Lab:
 
     async def attempt(self, *words):
         """The lab plays the FIX gateway, without which a confirmation leaves the market halted."""
-        gateway = await self._as_gateway() if words[0] == "confirm-restore" else None
+        gateway = await _as_gateway(self.config) if words[0] == "confirm-restore" else None
         try:
             return invoke(*words, "--config", self.config.source)
         finally:
             if gateway is not None:
                 await gateway.close()
-
-    async def _as_gateway(self):
-        tls = client_tls(self.config, "gateway-fix")
-        client = ClusterClient("fix-1", node_addresses(self.config), on_batch=len, tls=tls)
-        await client.start()
-        return client
 
     async def verb(self, *words):
         code, facts = await self.attempt(*words)
@@ -103,20 +120,9 @@ class Lab:
 
     async def trade(self, orders):
         """Every third order rests, and the others trade with each other."""
-        client = await self._as_gateway()
-        client.submit(OpenSession(CommandKind.OPEN_SESSION, "CLIENT1", "fix-1", False, True))
-        client.submit(OpenSession(CommandKind.OPEN_SESSION, "CLIENT2", "fix-1", False, True))
-        for place in range(orders):
-            side, price = ((1, 99_0000), (1, 100_0000), (2, 100_0000))[place % 3]
-            name = f"o{next(self._numbers)}"
-            fields = f"CLIENT{side}", place + 2, "", name, "AAPL", side, 2, 0, 1, price
-            client.submit(EnterOrder(CommandKind.ENTER_ORDER, *fields))
-            if place % 10 == 9 or place == orders - 1:
-                await wait_for(lambda: not client.pending, "the orders are answered", 30, 0.001)
-        for session in "CLIENT1", "CLIENT2":  # else the leader closes them at some later moment
-            client.submit(CloseSession(CommandKind.CLOSE_SESSION, session, "fix-1"))
-        await wait_for(lambda: not client.pending, "the sessions are closed", 30, 0.001)
-        await client.close()
+        terms = islice(cycle(((1, 99_0000), (1, 100_0000), (2, 100_0000))), orders)
+        named = [(f"o{next(self._numbers)}", "AAPL", *each) for each in terms]
+        await enter_orders(self.config, named)
 
     async def snapshots(self):
         await self.local.wait_until_level()

@@ -9,6 +9,7 @@ from collections import Counter
 from contextlib import closing
 
 import pytest
+from archive_lab import enter_orders
 from settled_days import PATIENCE_S, SELLERS, an_exchange, closes_out, gives_shares
 from support.embedded import EmbeddedExchange, new_embedded_exchange
 
@@ -32,6 +33,14 @@ async def lends(operator, day):
     await operator.types("clearing", "lend", "ACC1", "ACC2", "AAPL", 10 * day)
 
 
+async def sells_without_shares(config):
+    """The traders may cover all their fails by chance. This one stays, in an instrument that they
+    do not trade."""
+    idle = config.instruments[-1]
+    orders = [(f"uncovered-{side}", idle.symbol, side, idle.reference_price) for side in (1, 2)]
+    await enter_orders(config, orders)
+
+
 async def plays_the_days(operator, folder):
     """Only an embedded exchange has nights. The days of processes have one trade date."""
     exchange = operator.exchange
@@ -48,6 +57,8 @@ async def plays_the_days(operator, folder):
         await operator.awaits_trades()
         if day == 2:
             backup = await operator.types("backup", folder / "backup")
+        if day == DAYS - 1:
+            await sells_without_shares(operator.config)
         await operator.types("market", "end-day")
         facts = await operator.asks("clearing")
         date = max(facts["due_dates"][:2])
@@ -161,7 +172,7 @@ async def is_recovered(folder, keys, new, loses_the_database=lambda: None):
         assert [n for n in original if content_of(recovered[n]) != content_of(original[n])] == []
         fails = original["clearing fails"]["fails"]
         obligations = original["clearing obligations"]["obligations"]
-        assert fails
+        assert "ACC2" in {each["account"] for each in fails if each["lacking"]}
         assert obligations
         lent = original[" ".join(("clearing transfers ACC1", *period))]["transfers"]
         assert sum(each["code"] == "loan" for each in lent) >= DAYS - 1
