@@ -31,7 +31,7 @@ from replicated_exchange.exchange.commands.options import (
     verb,
 )
 from replicated_exchange.exchange.config.file import Config
-from replicated_exchange.exchange.console.desk import Desk, Refused
+from replicated_exchange.exchange.console.desk import Desk
 from replicated_exchange.exchange.console.gateways import AnswerLost, Gateways, NotSent
 from replicated_exchange.exchange.console.prompt import Prompt, run_script
 from replicated_exchange.exchange.console.session import Session
@@ -125,11 +125,3 @@ def _log_in(gateways: Gateways, user: str | None, asks_code: bool) -> dict[str, 
 def _secret(name: str) -> str:
     """From a pipe, it is the next line."""
     return str(click.prompt(name, hide_input=True)) if sys.stdin.isatty() else read_password()
-
-
-def _symbols(desk: Desk) -> list[str]:
-    """For completion and spelling only, so the console also starts without them."""
-    try:
-        return [each["symbol"] for each in desk.read("/v1/instruments")["instruments"]]
-    except Refused:
-        return []
