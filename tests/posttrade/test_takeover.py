@@ -280,7 +280,8 @@ async def test_a_recovery_names_a_restore_that_nobody_has_confirmed(tmp_path):
 
 
 @embedded
-async def test_a_confirmed_loss_is_archived_at_once_so_that_no_recovery_brings_it_back(tmp_path):
+@pytest.mark.parametrize("is_away", [False, True], ids=["running", "post-trade is away"])
+async def test_a_confirmed_loss_is_archived_at_once_and_stays_lost(tmp_path, is_away):
     async def cash():
         return (await lab.verb("accounts", "show", "ACC1"))["cash"]
 
@@ -292,7 +293,11 @@ async def test_a_confirmed_loss_is_archived_at_once_so_that_no_recovery_brings_i
         await lab.flush()
         assert await cash() != before
         await restore_in_place(lab, tmp_path / "backup")
-        await lab.verb("confirm-restore", "--yes", "--leave-out", "all")
+        if is_away:
+            await lab.local.kill("posttrade")
+        await lab.verb("confirm-restore", "--yes", "--leave-out", "all", *["--force"] * is_away)
+        if is_away:
+            await lab.start("posttrade")
         await asyncio.sleep(2)
         archived = stored(lab)
         await lab.verb("market", "halt", "MSFT")  # later events wait for their segment as usual
