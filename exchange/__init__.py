@@ -1,3 +1,3 @@
 """The program: command line, configuration, wiring, demo, bench, simulation."""
 
-VERSION = "0.5.0"
+VERSION = "0.6.0"

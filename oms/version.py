@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-RULES_VERSION: Final = 7
+RULES_VERSION: Final = 8
 """Incremented, at most once per release, when commands are added or when existing commands produce
 different events or a different state hash. Each log entry names the rules under which it was
 proposed and is applied under them. Otherwise nodes could report different results for one log."""

@@ -41,7 +41,7 @@ from replicated_exchange.oms.terms import Instruction, Terms
 from replicated_exchange.oms.version import RULES
 
 MOST = 2**32 - 1
-RULES_OF_DAYS = ((7, 7), (5, 5), (7, 7), (6, 7), (5, 6), (4, 5), (3, 4))
+RULES_OF_DAYS = ((8, 8), (5, 5), (7, 8), (6, 7), (5, 6), (4, 5), (3, 4))
 """The rules before and after noon."""
 DECLARED = {each.tag: each for each in inspect.multi_type_info(ExchangeService.commands)}
 OF_OPERATORS = {each.__struct_config__.tag for each in ExchangeService.operator_commands}

@@ -17,7 +17,7 @@
 #include "reports.h"
 
 /* The newest rules that the core carries out (oms/version.py). */
-enum { RULES_VERSION = 7 };
+enum { RULES_VERSION = 8 };
 
 typedef enum {
     RAISED,
