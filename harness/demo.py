@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Any
 
 from replicated_exchange.exchange.output import print_table, program, say
-from replicated_exchange.harness.drill import Drill
+from replicated_exchange.harness.drill.story import Drill
 from replicated_exchange.harness.local import (
     WITH_POST_TRADE,
     WITH_WEB,

@@ -22,7 +22,7 @@ from replicated_exchange.exchange.processes import find_process
 from replicated_exchange.harness.bench.figures import NS_PER_MS, Facts, host_facts, percentiles
 from replicated_exchange.harness.bench.rig import temporary_folder, with_durability
 from replicated_exchange.harness.bench.usage import python_share
-from replicated_exchange.harness.drill import CLIENTS, GAP_POLL_S, Drill, run_drill
+from replicated_exchange.harness.drill.story import CLIENTS, GAP_POLL_S, Drill, run_drill
 from replicated_exchange.harness.local import (
     WITH_FIX_SPARES,
     LocalExchange,

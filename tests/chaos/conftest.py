@@ -8,7 +8,7 @@ import pytest
 import story
 from story import RunStory
 
-from replicated_exchange.harness.drill import Story
+from replicated_exchange.harness.drill.story import Story
 from replicated_exchange.harness.local import LocalExchange
 from replicated_exchange.harness.machines import Machines, machines, missing
 

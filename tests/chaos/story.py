@@ -8,7 +8,7 @@ import time
 from collections.abc import Callable
 
 from replicated_exchange.harness.bench.figures import NS_PER_MS
-from replicated_exchange.harness.drill import Drill, Story, run_drill
+from replicated_exchange.harness.drill.story import Drill, Story, run_drill
 from replicated_exchange.harness.local import LocalExchange
 
 RunStory = Callable[[LocalExchange, Story], None]

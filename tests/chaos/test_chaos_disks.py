@@ -14,7 +14,7 @@ from chaos_exchange import HANGS, SMALL_SEGMENTS, WITHOUT_RESERVE, exchange_with
 from story import RunStory, followers, name
 
 from replicated_exchange.exchange.wiring.running import EXIT_BUG
-from replicated_exchange.harness.drill import Drill
+from replicated_exchange.harness.drill.story import Drill
 from replicated_exchange.harness.local import LocalExchange, wait_for
 
 pytestmark = pytest.mark.chaos

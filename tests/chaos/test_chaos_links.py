@@ -11,7 +11,7 @@ import pytest
 from chaos_exchange import FaultyLinks, exchange_with_links
 from story import RunStory, followers, name
 
-from replicated_exchange.harness.drill import Drill
+from replicated_exchange.harness.drill.story import Drill
 
 pytestmark = pytest.mark.chaos
 

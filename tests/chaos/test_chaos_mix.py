@@ -21,7 +21,7 @@ from story import RunStory, name
 
 from replicated_exchange.harness.bench.failover import Fault, Kill, Partition, Stop
 from replicated_exchange.harness.bench.figures import NS_PER_MS
-from replicated_exchange.harness.drill import Drill
+from replicated_exchange.harness.drill.story import Drill
 from replicated_exchange.harness.local import LocalExchange
 from replicated_exchange.harness.machines import EDGE, Machines, missing
 

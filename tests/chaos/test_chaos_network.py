@@ -11,7 +11,7 @@ import pytest
 from chaos_exchange import exchange_on_machines
 from story import RunStory, followers
 
-from replicated_exchange.harness.drill import Drill
+from replicated_exchange.harness.drill.story import Drill
 from replicated_exchange.harness.machines import EDGE, Machines
 
 pytestmark = pytest.mark.chaos

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 from story import RunStory, followers, name
 
-from replicated_exchange.harness.drill import Drill
+from replicated_exchange.harness.drill.story import Drill
 from replicated_exchange.harness.local import new_local_exchange
 
 pytestmark = pytest.mark.chaos

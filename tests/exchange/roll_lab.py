@@ -14,7 +14,7 @@ from click.testing import CliRunner
 
 from replicated_exchange.cluster.machine.build import run_module
 from replicated_exchange.exchange.commands.options import cli
-from replicated_exchange.harness.drill import Drill, run_drill
+from replicated_exchange.harness.drill.story import Drill, run_drill
 from replicated_exchange.harness.local import (
     LocalExchange,
 )

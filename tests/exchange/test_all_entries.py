@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 from support.web_lab import Key, WebLab, web_lab
 
-from replicated_exchange.harness.drill import SEED, Drill
+from replicated_exchange.harness.drill.story import SEED, Drill
 from replicated_exchange.harness.local import wait_for
 from replicated_exchange.harness.report import check_stopped, settle
 from replicated_exchange.harness.trading.ledger import Ledger, Report

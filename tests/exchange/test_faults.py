@@ -16,7 +16,7 @@ from replicated_exchange.clients.fix_client import FixClient
 from replicated_exchange.clients.ouch_client import OuchClient
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.exchange.config.sections import Addresses
-from replicated_exchange.harness.drill import Drill, Story, run_drill
+from replicated_exchange.harness.drill.story import Drill, Story, run_drill
 from replicated_exchange.harness.local import wait_for
 
 pytestmark = pytest.mark.embedded

@@ -40,7 +40,7 @@ from replicated_exchange.exchange.roll.platform import RollInterrupted, RollStop
 from replicated_exchange.exchange.service.replicated import ExchangeService
 from replicated_exchange.gateway.control import Refused
 from replicated_exchange.harness.deadlines import scaled
-from replicated_exchange.harness.drill import Drill
+from replicated_exchange.harness.drill.story import Drill
 from replicated_exchange.harness.local import (
     WITH_OBSERVER,
     LocalExchange,
@@ -370,7 +370,7 @@ def test_each_release_takes_the_snapshots_of_the_other_and_all_go_back(tmp_path,
         found = verify(ExchangeService, sorted(exchange.config.data_dir.glob("node-?")))
         return {"journals": [] if found.ok else [*found.lines()]}
 
-    monkeypatch.setattr("replicated_exchange.harness.drill.check_stopped", verified)
+    monkeypatch.setattr("replicated_exchange.harness.drill.story.check_stopped", verified)
     changes = {"cluster.segment_bytes": "65536"}
     under_load(new_local_exchange(tmp_path / "exchange", changes), story)
 
@@ -383,7 +383,10 @@ def program_of(commit: str, tmp_path: Path) -> Path:
     (folder := tmp_path / commit).mkdir()
     subprocess.run(["tar", "-xC", folder], input=source.stdout, check=True)
     words = ("env", f"PYTHONPATH={folder}", "EXCHANGE_PYTHON_ONLY=1", sys.executable, "-P", "-m")
-    return command_of(tmp_path / "released", *words, "exchange")
+    # From 0.5 on, the short name would lead to the installed program instead of the release.
+    has_one_package = (folder / "replicated_exchange" / "exchange").exists()
+    module = "replicated_exchange" if has_one_package else "exchange"
+    return command_of(tmp_path / "released", *words, module)
 
 
 def initialized_by(program: Path, tmp_path: Path) -> Config:
@@ -394,10 +397,15 @@ def initialized_by(program: Path, tmp_path: Path) -> Config:
     return config
 
 
-SHARING_RELEASES = {"21407493": 5, "65b2a1e1": 6}
+SHARING_RELEASES = {"21407493": 5, "65b2a1e1": 6, "1652e47a": 7}
 """The releases that run in one cluster with this program, and their rules."""
 EACH_RELEASE = pytest.mark.parametrize(
-    "commit", [pytest.param("21407493", marks=pytest.mark.drill), "65b2a1e1"]
+    "commit",
+    [
+        pytest.param("21407493", marks=pytest.mark.drill),
+        pytest.param("65b2a1e1", marks=pytest.mark.drill),
+        "1652e47a",
+    ],
 )
 
 

@@ -26,7 +26,7 @@ from replicated_exchange.exchange.roll.hosts import Commanded
 from replicated_exchange.exchange.roll.kubernetes import Kubernetes
 from replicated_exchange.exchange.roll.partitions import InTurn
 from replicated_exchange.exchange.roll.platform import RollStopped
-from replicated_exchange.harness.drill import Drill
+from replicated_exchange.harness.drill.story import Drill
 from replicated_exchange.harness.local import new_local_exchange
 from replicated_exchange.harness.report import check_sessions, check_trades, settle
 from replicated_exchange.oms.version import RULES_VERSION

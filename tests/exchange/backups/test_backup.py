@@ -41,7 +41,7 @@ from replicated_exchange.exchange.new_folder import write_exchange_folder
 from replicated_exchange.exchange.service.replicated import ExchangeService
 from replicated_exchange.gateway.fix.session_layer.store import SessionStore
 from replicated_exchange.harness.deadlines import scaled
-from replicated_exchange.harness.drill import Drill, run_drill
+from replicated_exchange.harness.drill.story import Drill, run_drill
 from replicated_exchange.harness.local import new_local_exchange, wait_for
 from replicated_exchange.harness.report import check_running, settle
 from replicated_exchange.harness.trading.ledger import Ledger

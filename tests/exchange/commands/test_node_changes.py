@@ -28,7 +28,7 @@ from replicated_exchange.exchange.config.settings import node_addresses
 from replicated_exchange.exchange.exchange_ids import learn_nodes
 from replicated_exchange.exchange.http_client import is_ready
 from replicated_exchange.exchange.processes import running_pid
-from replicated_exchange.harness.drill import Drill
+from replicated_exchange.harness.drill.story import Drill
 from replicated_exchange.harness.local import (
     LocalExchange,
     local_exchange,

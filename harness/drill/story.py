@@ -1,4 +1,4 @@
-"""A drill: traders at work on an exchange, faults in the middle, a reconciliation at the end."""
+"""A drill on an exchange of its own, with the faults of a story: for benchmarks and tests."""
 
 from __future__ import annotations
 

@@ -1,0 +1,1 @@
+"""Drills: faults while clients trade, and a reconciliation afterwards."""
