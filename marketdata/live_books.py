@@ -151,11 +151,8 @@ class LiveBooks:
         """The reason why the books are currently unreliable; None if they are reliable."""
         if self.is_denied:
             return "the nodes deny the role of this process"
-        silent_ns = self.receiver.silent_ns()
-        if silent_ns is None:
-            return "nothing has been received on either line yet"
-        if silent_ns > self._settings.silent_after_ms * 1_000_000:
-            return f"both lines have been silent for {silent_ns // 1_000_000} ms"
+        if deafness := self.receiver.deafness(self._settings.silent_after_ms):
+            return deafness
         if not self.has_books:
             return "the books are being read from a node"
         if self.receiver.missing:

@@ -16,7 +16,7 @@ import asyncio
 import errno
 import socket
 from collections import Counter
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -50,17 +50,19 @@ class LineSender:
     counted: receivers recover from a loss, but a node must not wait for its network.
     """
 
-    __slots__ = ("_socket", "dropped", "sent")
+    __slots__ = ("_dropped_before", "_interface", "_socket", "dropped", "sent")
 
     def __init__(self, interface: str, ttl: int) -> None:
         """Raises OSError when `interface` is not an address of this machine."""
         self.sent = 0
         self.dropped: Counter[str] = Counter()
         """Datagrams dropped, by the kernel's reason (EAGAIN, ENOBUFS, ...)."""
+        self._dropped_before = 0
+        self._interface = socket.inet_aton(interface)
         self._socket = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
         self._socket.setblocking(False)
         options = self._socket.setsockopt
-        options(socket.IPPROTO_IP, socket.IP_MULTICAST_IF, socket.inet_aton(interface))
+        options(socket.IPPROTO_IP, socket.IP_MULTICAST_IF, self._interface)
         options(socket.IPPROTO_IP, socket.IP_MULTICAST_TTL, ttl)
         options(socket.IPPROTO_IP, socket.IP_MULTICAST_LOOP, 1)
         options(socket.SOL_SOCKET, socket.SO_SNDBUF, 1 << 20)
@@ -74,6 +76,14 @@ class LineSender:
             self.dropped[errno.errorcode.get(error.errno or 0, "unknown")] += 1
         else:
             self.sent += 1
+
+    def recover(self) -> None:
+        """Choose the interface again if datagrams were dropped since the last call. The socket
+        keeps the interface's index, and an interface that is made again has a new one."""
+        before, self._dropped_before = self._dropped_before, self.dropped.total()
+        if self._dropped_before != before:
+            with suppress(OSError):  # the address is not back yet
+                self._socket.setsockopt(socket.IPPROTO_IP, socket.IP_MULTICAST_IF, self._interface)
 
     def close(self) -> None:
         self._socket.close()
@@ -270,6 +280,9 @@ class ItchPublisher:
         """Send a heartbeat if the line was idle for the interval, and schedule the next check."""
         now_s, interval_s = system.monotonic(), self._settings.heartbeat_ms / 1_000
         self._snapshots.forget_idle(now_s)
+        self._sender.recover()
+        if self._unicast is not None:
+            self._unicast.recover()
         if now_s - self._last_sent_s >= interval_s:
             self._send_heartbeat()
         delay_s = max(self._last_sent_s + interval_s - now_s, 0.001)  # the loop counts in ms

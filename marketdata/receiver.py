@@ -11,7 +11,8 @@ snapshot holds all messages back until the snapshot gives the number to continue
 A restore or a rescue skips numbers. A receiver that has no message of the lost part passes over
 them, and one that has stops (rerequest.py).
 
-Arbitrator has these rules and no I/O. FeedReceiver adds the sockets and the timer.
+Arbitrator has these rules and no I/O. FeedReceiver adds the sockets and the timers. It joins a
+silent group again, because a membership ends without an error when its interface is deleted.
 """
 
 from __future__ import annotations
@@ -28,6 +29,7 @@ from replicated_exchange import native
 from replicated_exchange.cluster.gaps import Gap
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.settings import Address
+from replicated_exchange.cluster.ticks import until_tick_s
 from replicated_exchange.marketdata.rerequest import ReRequestClient
 from replicated_exchange.marketdata.settings import LineSettings
 from replicated_exchange.protocols import itch50, moldudp64
@@ -54,11 +56,15 @@ _REST_FROM_NS = 400 * NS_PER_MS
 """Resting saves wake-ups when _BUSY_TURNS turns have come within this time."""
 _NO_REST_NS = 10_000 * NS_PER_MS
 """After a request for missing messages, because a rest may have overfilled the buffers."""
+JOIN_AGAIN_S = 2.0
+"""A group that has been silent for a whole such period is joined again."""
 _BURST_DATAGRAMS_PER_S = 5_000
 _BUFFER_PER_DATAGRAM = 2_304
 """Bytes of a socket's buffer that Linux charges for a full datagram."""
 _LARGEST_DATAGRAM = 65_535
 _LENGTHS = itch50.LENGTH_OF_FIRST_BYTE
+
+log = system.logger(__name__)
 
 OnMessages = Callable[[int, Sequence[bytes]], None]
 """Number of the first message, and messages in order. Called on the event loop, and without gaps
@@ -164,6 +170,16 @@ class Arbitrator:
         heard = [line.last_heard_ns for line in self.counters.lines.values()]
         last_ns = max((each for each in heard if each is not None), default=None)
         return None if last_ns is None else self._clock_ns() - last_ns
+
+    def deafness(self, silent_after_ms: int) -> str:
+        """The reason why the receiver counts as deaf; "" if it hears a line. The lines of a quiet
+        market carry heartbeats."""
+        silent_ns = self.silent_ns()
+        if silent_ns is None:
+            return "nothing has been received on either line yet"
+        if silent_ns > silent_after_ms * NS_PER_MS:
+            return f"both lines have been silent for {silent_ns // NS_PER_MS} ms"
+        return ""
 
     def receive(self, line: str, datagram: bytes) -> None:
         """Take a datagram from a line. Invalid and foreign packets are only counted."""
@@ -344,24 +360,43 @@ def open_line(line: Address, interface: str, receive_buffer_bytes: int) -> socke
     in use. The kernel caps the buffer at net.core.rmem_max.
     """
     try:
-        is_group = IPv4Address(line.host).is_multicast
+        line_socket = _bound_socket(line, receive_buffer_bytes)
+        try:
+            if _is_group(line):
+                _join(line_socket, line, interface)
+        except OSError:
+            line_socket.close()
+            raise
+    except OSError as error:
+        where = f"{line} on {interface}" if _is_group(line) else line
+        raise OSError(error.errno, f"{error.strerror}: UDP {where}") from error
+    return line_socket
+
+
+def _is_group(line: Address) -> bool:
+    try:
+        return IPv4Address(line.host).is_multicast
     except ValueError:  # a name
-        is_group = False
+        return False
+
+
+def _bound_socket(line: Address, receive_buffer_bytes: int) -> socket.socket:
     line_socket = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
     try:
         line_socket.setblocking(False)
-        line_socket.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, is_group)
+        line_socket.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, _is_group(line))
         line_socket.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, receive_buffer_bytes)
         # Binding to the group, not to any address, excludes other groups on this port.
         line_socket.bind(line)
-        if is_group:
-            membership = socket.inet_aton(line.host) + socket.inet_aton(interface)
-            line_socket.setsockopt(socket.IPPROTO_IP, socket.IP_ADD_MEMBERSHIP, membership)
-    except OSError as error:
+    except OSError:
         line_socket.close()
-        where = f"{line} on {interface}" if is_group else line
-        raise OSError(error.errno, f"{error.strerror}: UDP {where}") from error
+        raise
     return line_socket
+
+
+def _join(line_socket: socket.socket, group: Address, interface: str) -> None:
+    membership = socket.inet_aton(group.host) + socket.inet_aton(interface)
+    line_socket.setsockopt(socket.IPPROTO_IP, socket.IP_ADD_MEMBERSHIP, membership)
 
 
 class FeedReceiver(Arbitrator):
@@ -425,6 +460,10 @@ class FeedReceiver(Arbitrator):
         self._on_readable = self._read_and_count if gathers or is_awaited else self._read
         self._turns = self._counted_ns = self._no_rest_before_ns = 0
         self._gathering: asyncio.TimerHandle | None = None
+        self._joining: asyncio.TimerHandle | None = None
+        self._addresses = dict(zip(LINE_NAMES, (settings.line_a, settings.line_b), strict=True))
+        self._silences: dict[str, str] = {}
+        """The last line in the log about each group that is silent."""
 
     async def start(self) -> None:
         """Open both lines. Raises OSError when one cannot be opened."""
@@ -432,7 +471,7 @@ class FeedReceiver(Arbitrator):
         try:
             if self._rerequest is not None:
                 await self._client.start(self._rerequest)
-            for line, group in zip(LINE_NAMES, (lines.line_a, lines.line_b), strict=True):
+            for line, group in self._addresses.items():
                 self._sockets[line] = open_line(group, lines.interface, lines.receive_buffer_bytes)
         except OSError:
             await self.close()
@@ -441,10 +480,15 @@ class FeedReceiver(Arbitrator):
             granted = self._sockets["A"].getsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF)
             self.rest_s = min(REST_S, granted / _BUFFER_PER_DATAGRAM / _BURST_DATAGRAMS_PER_S)
         self.resume()
+        # No count is -1, so the first period, which is only a part of one, passes the check.
+        if groups := {line: -1 for line, each in self._addresses.items() if _is_group(each)}:
+            self._plan_check(groups)
 
     async def close(self) -> None:
         """Close the lines. Idempotent."""
         self.pause()
+        if self._joining is not None:
+            self._joining.cancel()
         self._client.close()
         while self._sockets:
             self._sockets.popitem()[1].close()
@@ -474,6 +518,45 @@ class FeedReceiver(Arbitrator):
     def _remove_readers(self) -> None:
         for line_socket in self._sockets.values():
             asyncio.get_running_loop().remove_reader(line_socket)
+
+    def _plan_check(self, datagrams: dict[str, int]) -> None:
+        loop = asyncio.get_running_loop()
+        delay_s = until_tick_s(loop.time(), JOIN_AGAIN_S)
+        self._joining = loop.call_later(delay_s, self._check_groups, datagrams)
+
+    def _check_groups(self, datagrams_before: dict[str, int]) -> None:
+        """Join each group again whose count of datagrams has not changed."""
+        lines = self.counters.lines
+        for line, before in datagrams_before.items():
+            if lines[line].datagrams == before:
+                self._read(line)  # the process may have been stopped, or the receiver may rest
+            if lines[line].datagrams != before:
+                if self._silences.pop(line, ""):
+                    log.info("line %s is heard again", line)
+            elif self._reading:
+                self._join_again(line)
+        if self._sockets:
+            self._plan_check({line: lines[line].datagrams for line in datagrams_before})
+
+    def _join_again(self, line: str) -> None:
+        """Replace the socket of a line. The old one cannot leave the group of a deleted interface,
+        and Linux allows a socket only 20 memberships."""
+        loop, settings, group = asyncio.get_running_loop(), self._settings, self._addresses[line]
+        try:
+            old, new = self._sockets[line], _bound_socket(group, settings.receive_buffer_bytes)
+            self._sockets[line] = new
+            if loop.remove_reader(old):
+                loop.add_reader(new, self._on_readable, line)
+            # Leaving comes first, so that the kernel reports the membership to the switches again.
+            old.close()
+            _join(new, group, settings.interface)
+        except OSError as error:
+            outcome = f"{group} cannot be joined on {settings.interface}: {error.strerror}"
+        else:
+            outcome = f"{group} is joined again"
+        if outcome != self._silences.get(line):
+            log.info("line %s is silent; %s", line, outcome)
+        self._silences[line] = outcome
 
     def pass_gap(self, resumed: int) -> None:
         """Continue with this message, because the exchange has skipped the numbers before it."""

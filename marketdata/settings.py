@@ -112,8 +112,8 @@ class ServerSettings(PublisherSettings):
     """A client of `addresses.itch` that sends no heartbeat for this long is disconnected, unless
     its login names another timeout."""
     silent_after_ms: Annotated[int, Meta(ge=100, le=600_000)] = 3_000
-    """The market-data process is not ready when both lines have been silent for longer than
-    this."""
+    """The market-data process and the market-data gateways are not ready when both lines have been
+    silent for longer than this."""
 
 
 @dataclass(frozen=True, kw_only=True)

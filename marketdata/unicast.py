@@ -23,6 +23,7 @@ from typing import Any, Final
 
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.resolver import Resolver
+from replicated_exchange.cluster.server.lasting import LastingWarning
 from replicated_exchange.cluster.settings import Address
 from replicated_exchange.marketdata.settings import unicast_lines
 
@@ -30,6 +31,8 @@ LOOK_UP_EVERY_S: Final = 2.0
 NO_ADDRESS: Final = "no_address"
 """The reason under which datagrams are counted while a receiver has no address or no route."""
 _SEND_BUFFER_BYTES: Final = 1 << 20
+_NO_ROUTE: Final = ("ENETUNREACH", "EINVAL", "EADDRNOTAVAIL")
+"""The errors of a socket whose own address has left the machine."""
 
 log = system.logger(__name__)
 
@@ -44,6 +47,7 @@ class _Receiver:
         self.sent = 0
         self.dropped: Counter[str] = Counter()
         self._sockets: list[socket.socket] = []
+        self._unrouted = 0
 
     def move_to(self, host: str) -> None:
         """Send to this IPv4 address from now on. Raises OSError, for example without a route."""
@@ -58,6 +62,12 @@ class _Receiver:
             opened.pop_all()
         self.close()
         self.host, self._sockets = host, sockets
+
+    def recover(self) -> None:
+        before, self._unrouted = self._unrouted, sum(self.dropped[each] for each in _NO_ROUTE)
+        if self._unrouted != before and self.host is not None:
+            with suppress(OSError):  # there is no route yet
+                self.move_to(self.host)
 
     def send(self, datagram: bytes, line: int) -> None:
         if not self._sockets:
@@ -104,6 +114,12 @@ class UnicastSender:
         for receiver in self._in_turn:
             receiver.send(datagram, line)
 
+    def recover(self) -> None:
+        """Replace the sockets that have had no route since the last call. A connected socket keeps
+        its source address, and an interface that is made again may have another."""
+        for receiver in self._receivers:
+            receiver.recover()
+
     def status(self) -> list[dict[str, Any]]:
         """Each receiver with its current IPv4 address, and its datagrams."""
         return [
@@ -125,7 +141,7 @@ class UnicastSender:
 
     async def _follow(self, receiver: _Receiver) -> None:
         """Keep the sockets at an address of the name. The last one stays if the name has none."""
-        name, reported = receiver.address, ""
+        name, warning = receiver.address, LastingWarning(log)
         while True:
             try:
                 hosts = [h for h in await self._resolver.addresses(name.host) if ":" not in h]
@@ -134,9 +150,7 @@ class UnicastSender:
                 if receiver.host not in hosts:
                     receiver.move_to(hosts[0])
                     log.info("feed receiver %s is at %s", name, receiver.host)
-                reported = ""
+                warning.end()
             except OSError as error:
-                if str(error) != reported:
-                    log.warning("feed receiver %s cannot be reached yet: %s", name, error)
-                reported = str(error)
+                warning.note(f"feed receiver {name} cannot be reached yet: {error}")
             await asyncio.tasks.sleep(LOOK_UP_EVERY_S)

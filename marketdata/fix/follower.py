@@ -66,7 +66,7 @@ class FeedFollower:
         self._activity = LogActivity(cluster)
         self._node_ids = node_ids
         self._lines = lines
-        self._silent_after_s = silent_after_ms / 1_000
+        self._silent_after_ms = silent_after_ms
         self._max_waiting_trades = max_waiting_trades
         self._run: _Run | None = None
         self._runs = 0
@@ -78,8 +78,11 @@ class FeedFollower:
 
     @property
     def problem(self) -> str:
-        hub = self._run.hub if self._run is not None and self._run.is_open else None
-        return "the books are being read from a node" if hub is None else hub.delay
+        run = self._run
+        if run is None or run.hub is None or not run.is_open:
+            return "the books are being read from a node"
+        # A deaf gateway still serves, but from the nodes and in bursts.
+        return run.hub.delay or run.receiver.deafness(self._silent_after_ms)
 
     def gauges(self) -> dict[str, tuple[str, int]]:
         if run := self._run:
@@ -128,7 +131,7 @@ class FeedFollower:
     async def _new_run(self) -> _Run:
         nodes = Nodes(self._cluster, self._node_ids, self._lines.session)
         run = self._run = _Run(
-            self._cluster, self._activity, nodes, self._lines, self._silent_after_s
+            self._cluster, self._activity, nodes, self._lines, self._silent_after_ms / 1_000
         )
         await run.receiver.start()
         return run

@@ -8,6 +8,7 @@ import os
 import random
 from collections.abc import AsyncIterator, Callable, Coroutine
 from contextlib import asynccontextmanager
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -57,8 +58,8 @@ def free_lines(session: str = "TEST000001") -> LineSettings:
 class LossySender(LineSender):
     """A line that loses datagrams: `lose` says which."""
 
-    def __init__(self, lose: Callable[[bytes], bool]) -> None:
-        super().__init__(LOOPBACK, 1)
+    def __init__(self, lose: Callable[[bytes], bool], interface: str = LOOPBACK) -> None:
+        super().__init__(interface, 1)
         self.lose = lose
         self.lost = 0
 
@@ -81,11 +82,13 @@ def nothing(_: bytes) -> bool:
 class Lab:
     """Nodes 1 and 2 with an ItchPublisher each, fed by one order flow; 1 leads, 2 stands by."""
 
-    def __init__(self, folder: Path, seed: int = 1, heartbeat_ms: int = 50) -> None:
+    def __init__(
+        self, folder: Path, seed: int = 1, heartbeat_ms: int = 50, interface: str = LOOPBACK
+    ) -> None:
         self.folder = folder
         self.flow = OrderFlow(seed)
-        self.lines = free_lines()
-        self.senders = {node_id: LossySender(nothing) for node_id in (1, 2)}
+        self.lines = replace(free_lines(), interface=interface)
+        self.senders = {node_id: LossySender(nothing, interface) for node_id in (1, 2)}
         self.publishers = {
             node_id: ItchPublisher(
                 FeedSettings(
@@ -159,8 +162,10 @@ class Lab:
 
 
 @asynccontextmanager
-async def a_lab(folder: Path, seed: int = 1, heartbeat_ms: int = 50) -> AsyncIterator[Lab]:
-    lab = Lab(folder, seed, heartbeat_ms)
+async def a_lab(
+    folder: Path, seed: int = 1, heartbeat_ms: int = 50, interface: str = LOOPBACK
+) -> AsyncIterator[Lab]:
+    lab = Lab(folder, seed, heartbeat_ms, interface)
     await lab.start()
     try:
         yield lab

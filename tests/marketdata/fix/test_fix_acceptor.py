@@ -224,14 +224,34 @@ async def test_a_silent_exchange_is_reported_and_so_is_its_return(tmp_path):
         await lab.publish_many(3)
         await has_the_book(lab, client)  # from the nodes alone
         lab.cluster.wrong_answer = "no answer"
-        await until(lambda: "silent" in gateway.acceptor.application.problem, "it is not ready")
         await client.hears("35=B|148=Market data is delayed")
+        assert "the exchange does not answer" in gateway.acceptor.application.problem
         lab.cluster.wrong_answer, lab.cluster.state = None, ConnectionState.SEARCHING
         asked = len(lab.cluster.asked)
         await until(lambda: len(lab.cluster.asked) > asked + 10, "the gateway has polled again")
-        assert gateway.acceptor.application.problem, "no leader has accepted its position"
+        problem = gateway.acceptor.application.problem
+        assert "the exchange does not answer" in problem, "no leader has accepted its position"
         lab.cluster.set_ready()
         await client.hears("35=B|148=Market data is current again")
+
+
+@pytest.mark.embedded
+async def test_a_deaf_gateway_serves_but_is_not_ready_and_a_quiet_market_is_no_fault(tmp_path):
+    async with a_gateway(tmp_path, silent_after_ms=200) as gateway:
+        lab, application = gateway.lab, gateway.acceptor.application
+        await asyncio.sleep(10)
+        assert application.problem == ""
+        lab.senders[1].lose = lambda _: True
+        await asyncio.sleep(10)
+        assert application.problem == "", "one line is enough"
+        lab.senders[2].lose = lambda _: True
+        await until(lambda: "both lines have been silent" in application.problem, "it is deaf")
+        client = await gateway.subscribe()
+        await lab.publish_many(3)
+        await has_the_book(lab, client)
+        lab.senders[1].lose = nothing
+        await until(lambda: not application.problem, "it is ready")
+        assert client.matching("35=B") == []
 
 
 @pytest.mark.embedded
