@@ -394,6 +394,14 @@ def _bound_socket(line: Address, receive_buffer_bytes: int) -> socket.socket:
     return line_socket
 
 
+def _has_datagram(line_socket: socket.socket) -> bool:
+    try:
+        line_socket.recv(1, socket.MSG_PEEK)
+    except OSError:
+        return False
+    return True
+
+
 def _join(line_socket: socket.socket, group: Address, interface: str) -> None:
     membership = socket.inet_aton(group.host) + socket.inet_aton(interface)
     line_socket.setsockopt(socket.IPPROTO_IP, socket.IP_ADD_MEMBERSHIP, membership)
@@ -528,15 +536,13 @@ class FeedReceiver(Arbitrator):
         """Join each group again whose count of datagrams has not changed."""
         lines = self.counters.lines
         for line, before in datagrams_before.items():
-            if lines[line].datagrams == before:
-                self._read(line)  # the process may have been stopped, or the receiver may rest
-            if lines[line].datagrams != before:
+            # Datagrams wait while the receiver rests, and after the process was stopped.
+            if lines[line].datagrams != before or _has_datagram(self._sockets[line]):
                 if self._silences.pop(line, ""):
                     log.info("line %s is heard again", line)
             elif self._reading:
                 self._join_again(line)
-        if self._sockets:
-            self._plan_check({line: lines[line].datagrams for line in datagrams_before})
+        self._plan_check({line: lines[line].datagrams for line in datagrams_before})
 
     def _join_again(self, line: str) -> None:
         """Replace the socket of a line. The old one cannot leave the group of a deleted interface,
