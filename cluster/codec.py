@@ -366,6 +366,10 @@ NO_ROOM: Final = "no room for a snapshot"
 """Part of a node's error text when its disk is too full for a snapshot."""
 
 
+NO_ROLES_YET: Final = "the exchange has no roles yet; its first leader assigns them"
+"""The text of a refusal that belongs to each first start."""
+
+
 class Refusal(StrEnum):
     """Why a node refuses a client or a reader: the last field of a REFUSED frame."""
 

@@ -12,6 +12,7 @@ import msgspec
 from replicated_exchange.cluster.client import ClusterClient
 from replicated_exchange.cluster.gaps import Gap, Gaps
 from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.server.lasting import LastingWarning
 from replicated_exchange.marketdata.depth import FeedError, MarketDepth
 from replicated_exchange.marketdata.feed import DatedMessage
 from replicated_exchange.marketdata.instrument_details import DetailsPage
@@ -63,6 +64,7 @@ class Nodes:
         """The numbers that restores and rescues have skipped, as of the latest `first_kept`."""
         self._cluster = cluster
         self._session = session
+        self._warning = LastingWarning(log)
 
     @property
     def leader_id(self) -> int | None:
@@ -192,8 +194,11 @@ class Nodes:
     ) -> Any:
         try:
             answer = await self._cluster.query(sink, request, timeout_s=timeout_s, node_id=node_id)
+            self._warning.end()
             return msgspec.convert(answer, answer_type, builtin_types=(bytes,))
-        except (TimeoutError, OSError, ValueError, msgspec.ValidationError) as error:
-            self.failures += 1
+        except (TimeoutError, OSError) as error:
+            self._warning.note("the nodes answer no query", f"{request[0]}: {error!r}")
+        except (ValueError, msgspec.ValidationError) as error:
             log.warning("query %s: %s: %s", request[0], type(error).__name__, error)
-            return None
+        self.failures += 1
+        return None

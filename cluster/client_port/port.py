@@ -43,6 +43,7 @@ from replicated_exchange.cluster.codec import (
     CLAIMED,
     MAX_CLIENT_FRAME_BYTES,
     MAX_NAME_LENGTH,
+    NO_ROLES_YET,
     NOT_YET,
     OPERATE,
     PING_BODY,
@@ -652,9 +653,9 @@ class ClientConnection(TcpConnection):
             # An operator waits for the answer, and the leader knows all roles: refuse permanently.
             # Other refusals are temporary, because the role may be granted later.
             if not host.grants:
-                self.refuse_temporarily(
-                    "the exchange has no roles yet; its first leader assigns them"
-                )
+                # The client and the node's election report this state if it lasts.
+                self.write((FrameKind.REFUSED, NO_ROLES_YET, TEMPORARY, Refusal.UNAVAILABLE))
+                self.close()
             elif name.startswith(TOOL_PREFIX) and host.is_ready:
                 self._refuse(Refusal.DENIED, str(denied))
             else:

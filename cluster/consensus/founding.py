@@ -24,6 +24,7 @@ from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.member_view import MemberView
 from replicated_exchange.cluster.new_history import loss_between
 from replicated_exchange.cluster.replica import Replica
+from replicated_exchange.cluster.server.lasting import LastingWarning
 from replicated_exchange.cluster.settings import NodeSettings
 
 _REPORT_AFTER_S: Final = 1.0
@@ -61,6 +62,8 @@ class Founding:
         self._waived_epoch: int | None = None
         self._silent: list[str] = []
         self._since_s: float | None = None
+        self._log_seen_s: float | None = None
+        self._warning = LastingWarning(logger)
 
     def obstacle(self, last: Position, answers: Answers) -> str:
         """Return why a log that ends at `last` must not lead by the votes of nodes such as this
@@ -154,8 +157,13 @@ class Founding:
         """Keep `waits_for` up to date. `answers` is None if this node needs no permission."""
         if answers is None:
             self.waits_for, self._since_s, self._silent = "", None, []
+            self._log_seen_s = None
+            self._warning.end()
             return
         self._since_s = now_s if self._since_s is None else self._since_s
+        if self._log_seen_s is None and not self._is_copy and self._committed_ends():
+            # It may be the log of a first leader that this node is about to hear.
+            self._since_s = self._log_seen_s = now_s
         if now_s - self._since_s < _REPORT_AFTER_S:
             return
         others = set(self._members.current.voter_ids) - {self._settings.node_id}
@@ -168,6 +176,6 @@ class Founding:
             )
         else:
             text = self.obstacle(max(last, *(end for _, end in answers.values())), answers)
-        if text and text != self.waits_for:
-            logger.warning("no election: %s", text)
+        if text:
+            self._warning.note(f"no election: {text}")
         self.waits_for = text

@@ -15,9 +15,11 @@ object after the handshake, so an unauthenticated peer reaches none of the node'
 from __future__ import annotations
 
 import asyncio
+import logging
 import socket
 import ssl
 import stat
+from collections import defaultdict
 from collections.abc import Callable, Container
 from dataclasses import dataclass, field
 from functools import lru_cache
@@ -26,10 +28,11 @@ from pathlib import Path
 from typing import Any, Final, cast
 
 from replicated_exchange.cluster.access import CLIENT_PREFIX, OPERATOR, Names
-from replicated_exchange.cluster.codec import TOOL_PREFIX
+from replicated_exchange.cluster.codec import NO_ROLES_YET, TOOL_PREFIX
 from replicated_exchange.cluster.errors import NOT_LISTENING
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.server.connection_slots import ConnectionSlots
+from replicated_exchange.cluster.server.lasting import LastingWarning
 from replicated_exchange.cluster.settings import Address, TlsSettings
 
 HANDSHAKE_TIMEOUT_S: Final = 2.0
@@ -214,29 +217,40 @@ def reason(error: BaseException) -> str:
     return str(error) or type(error).__name__
 
 
+_CLOSED_AT_ONCE: Final = "the peer closed the connection at once; see its log"
+
+
 class PeerWarnings:
-    """Logs a peer's problem once, and again when the problem changes."""
+    """Logs a peer's problem once, and again when the problem changes. A problem that a healthy
+    start has too is logged only if it lasts."""
 
     def __init__(self) -> None:
         self._last: dict[int, str] = {}
+        self._lasting: defaultdict[int, LastingWarning] = defaultdict(
+            lambda: LastingWarning(logger)
+        )
 
     def about(self, node_id: int, error: BaseException | None) -> None:
         """Record that a connection to a node failed, or closed (with this error or None) before the
         node sent anything. A node that is down causes no warning."""
         if error is None or isinstance(error, ConnectionResetError):
             # A handshake that fails ends like that: asyncio and uvloop send no alert.
-            text = "the peer closed the connection at once; see its log"
+            text = _CLOSED_AT_ONCE
         elif isinstance(error, ssl.SSLError | PeerRefused):
             text = reason(error)
         else:
+            self._lasting.pop(node_id, None)
             return
-        if self._last.get(node_id) != text:
+        if text in (_CLOSED_AT_ONCE, NO_ROLES_YET):
+            self._lasting[node_id].note(f"no connection to node {node_id}: {text}")
+        elif self._last.get(node_id) != text:
             self._last[node_id] = text
             logger.warning("no connection to node %d: %s", node_id, text)
 
     def end(self, node_id: int) -> None:
         """Clear the problem of a node that is connected again."""
         self._last.pop(node_id, None)
+        self._lasting.pop(node_id, None)
 
     def known(self, connected: Container[int]) -> dict[int, str]:
         """The logged problems of the nodes that are not connected."""
@@ -334,6 +348,9 @@ class Listener:
                 ssl_handshake_timeout=self.handshake_timeout_s,
                 ssl_shutdown_timeout=_SHUTDOWN_TIMEOUT_S,
             )
+        except ConnectionResetError:
+            # A client that has found the leader elsewhere, or has lost patience, does this too.
+            self._refused(where, "it has ended the handshake; see its log", logging.INFO)
         except OSError as error:
             self._refused(where, reason(error))
         except asyncio.CancelledError:
@@ -345,14 +362,15 @@ class Listener:
             if gate.objection is not None:
                 self._refused(where, gate.objection)
 
-    def _refused(self, where: str, why: str) -> None:
+    def _refused(self, where: str, why: str, level: int = logging.WARNING) -> None:
         """Log a refusal, at most once a second."""
         self.refused += 1
         now_s = asyncio.get_running_loop().time()
         if now_s - self._reported_s >= _REPORT_EVERY_S:
             others = self.refused - self._reported - 1
             more = f" (and {others} more since the last line)" if others else ""
-            logger.warning("%s: connection from %s refused: %s%s", self.port_name, where, why, more)
+            text = "%s: connection from %s refused: %s%s"
+            logger.log(level, text, self.port_name, where, why, more)
             self._reported, self._reported_s = self.refused, now_s
 
 

@@ -26,6 +26,7 @@ from replicated_exchange.exchange.commands.options import (
     verb,
 )
 from replicated_exchange.exchange.config.errors import several
+from replicated_exchange.exchange.config.exposure import exposure_notes
 from replicated_exchange.exchange.config.file import FILE_NAME, Config
 from replicated_exchange.exchange.config.process_table import NODE, OUCH, PROCESSES, ProcessKind
 from replicated_exchange.exchange.config.sections import Addresses
@@ -167,8 +168,9 @@ def up(
             "my-exchange"
         )
     unwise = dict.fromkeys(sentence for each in partitions for sentence in warnings(each))
+    notes = {sentence for each in partitions for sentence in exposure_notes(each)}
     for sentence in unwise if supervised is None else ():  # a program finds them in the logs
-        say(f"warning: {sentence}")
+        say(f"{'note' if sentence in notes else 'warning'}: {sentence}")
     emit = announcements.as_log_line if in_background else announcements.as_json
     held: dict[int, tuple[contextlib.ExitStack, Callable[[], bool]]] = {}
     joint = partial(PartitionedSupervisor, partitions, on_stopped=lambda n: held.pop(n)[0].close())

@@ -3,6 +3,9 @@
 A process refuses to start while a finding is unsafe, and logs the other findings. `exchange up` and
 `exchange config check` do the same for all processes. On loopback, or with
 allow_plaintext_on_network = true, no finding prevents a start.
+
+Some findings only describe a sandbox: an exchange on loopback, or sample clients on a network that
+the file declares private. A start reports them as notes, so that each warning calls for action.
 """
 
 from __future__ import annotations
@@ -48,6 +51,8 @@ class Finding(NamedTuple):
     text: str
     is_unsafe: bool = False
     """It prevents the start."""
+    is_note: bool = False
+    """It belongs to the kind of setup that the operator has chosen, so a start does not warn."""
 
 
 class Unsafe(ConfigError):
@@ -86,6 +91,11 @@ def check_exposure(config: Config, processes: Collection[str] = ()) -> list[str]
     return [finding.text for finding in found]
 
 
+def exposure_notes(config: Config, processes: Collection[str] = ()) -> list[str]:
+    """The sentences of `check_exposure` that a start reports as notes."""
+    return [finding.text for finding in findings(config, processes) if finding.is_note]
+
+
 def findings(config: Config, processes: Collection[str] = ()) -> list[Finding]:
     """All exposures of the ports and files of these processes; () means all."""
     everything = [
@@ -102,7 +112,9 @@ def findings(config: Config, processes: Collection[str] = ()) -> list[Finding]:
         *_to_venues(config, servers),
         *_in_files(config, servers),
     ]
-    return [Finding(each.text) for each in found] if config.allow_plaintext_on_network else found
+    if config.allow_plaintext_on_network:
+        return [each._replace(is_unsafe=False) for each in found]
+    return found
 
 
 def _named(servers: list[_Server]) -> str:
@@ -128,7 +140,8 @@ def _between_processes(
     elif config.tls.authority is None and has_nodes:
         yield Finding(
             "the nodes use no TLS: any user of this machine can enter orders for any session and "
-            "halt the market. exchange init --tls creates an exchange with certificates"
+            "halt the market. exchange init --tls creates an exchange with certificates",
+            is_note=True,
         )
     elif has_nodes and not config.tls.roles:
         yield Finding(
@@ -149,6 +162,7 @@ def _at_client_port(config: Config, server: _Server) -> Iterator[Finding]:
             f"{crossing} cross the network unencrypted on {server}: set "
             f"{kind.listener}certificate and {kind.listener}key",
             is_unsafe=True,
+            is_note=config.allow_plaintext_on_network,
         )
     if not server.is_in_network and config.tls.authority is None:
         return  # without TLS at the nodes, local users need no password anyway
@@ -168,6 +182,7 @@ def _at_client_port(config: Config, server: _Server) -> Iterator[Finding]:
                 "" if kind is OUCH else f" or allowed_addresses, or {kind.listener}client_authority"
             ),
             is_unsafe=server.is_in_network,
+            is_note=server.is_in_network and config.allow_plaintext_on_network,
         )
     elif open_to_all and len(clients) > 1:
         yield Finding(
@@ -254,12 +269,14 @@ def _at_other_ports(config: Config, servers: list[_Server]) -> Iterator[Finding]
                 f"{server} accepts the default password, which the manual publishes: set "
                 "marketdata.glimpse_password_hash (exchange config hash-password --ouch)",
                 is_unsafe=True,
+                is_note=config.allow_plaintext_on_network,
             )
     pages = [each for each in servers if each.key in OPERATORS_HTTP and each.is_in_network]
     if pages:
         yield Finding(
             f"{_named(pages)} show the members' addresses and message counts to anyone who "
-            "reaches them: restrict them to operators, or set addresses.monitoring_bind_host"
+            "reaches them: restrict them to operators, or set addresses.monitoring_bind_host",
+            is_note=config.allow_plaintext_on_network,
         )
 
 

@@ -117,8 +117,9 @@ class Config:
     base_port: Annotated[int, Meta(ge=-HIGHEST_PORT, le=HIGHEST_PORT, examples=[10_000])] = 0
     """Added to every TCP and UDP port below, so that several exchanges share a machine."""
     allow_plaintext_on_network: bool = False
-    """true: processes start, with a warning, even if others in the network could read orders and
-    passwords or log on without one. Use it only on a network that is private to the exchange."""
+    """true: processes start even if others in the network could read orders and passwords or log on
+    without one, and report that in their logs. Use it only on a network that is private to the
+    exchange."""
     require_encryption: bool = False
     """true: a process starts only if its folders lie on [encrypted
     storage](../operate/security.md#encrypt-the-data-at-rest)."""

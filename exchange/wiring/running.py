@@ -35,7 +35,7 @@ from replicated_exchange.exchange.active_rules import OldProgram, RulesCheck
 from replicated_exchange.exchange.config import settings
 from replicated_exchange.exchange.config.differences import DIFFERS, differences, zone_warning
 from replicated_exchange.exchange.config.errors import ConfigError
-from replicated_exchange.exchange.config.exposure import check_exposure
+from replicated_exchange.exchange.config.exposure import check_exposure, exposure_notes
 from replicated_exchange.exchange.config.file import FILE_NAME, Config
 from replicated_exchange.exchange.config.partitions import check_none_removed
 from replicated_exchange.exchange.config.process_table import (
@@ -169,6 +169,7 @@ def _run_until_stopped(
     if config.partitions:
         log.rewrite_messages(completed)
     processes.check_no_unfinished_restore(config)
+    chosen = exposure_notes(config, {name})
 
     with processes.pid_file(config, name), working_in(config.data_dir):
         if supervised_by is None and (notes := os.environ.get("EXCHANGE_HEALTH_NOTES")):
@@ -181,7 +182,7 @@ def _run_until_stopped(
         try:
             logger.info("%s starts, pid %d, config %s", name, os.getpid(), source)
             for warning in warnings:
-                logger.warning("%s", warning)
+                logger.log(logging.INFO if warning in chosen else logging.WARNING, "%s", warning)
             uvloop.run(serve(config, process, make))
         except Exception as error:
             code, sentence = log_ending(name, error, log_path)

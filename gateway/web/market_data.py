@@ -20,6 +20,7 @@ from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.server import bugs
 from replicated_exchange.cluster.server.failures import report_failure
 from replicated_exchange.cluster.server.http_library import aiohttp, tcp_connector
+from replicated_exchange.cluster.server.lasting import LastingWarning
 from replicated_exchange.cluster.server.limited_log import LimitedLog
 from replicated_exchange.cluster.server.websockets import INTERVAL_MS
 from replicated_exchange.cluster.settings import Address
@@ -79,6 +80,7 @@ class MarketData:
     reader wants."""
 
     def __init__(self, addresses: Sequence[Address]) -> None:
+        self._no_ticks = LastingWarning(logger)
         self._choice = ProcessChoice(addresses)
         self._sequence = 0
         """The highest message number that listeners have seen."""
@@ -175,7 +177,7 @@ class MarketData:
                         await self._follow_once(url)
                         pause_s = _FIRST_PAUSE_S
                     except NO_ANSWER as error:
-                        _of_ticks.warning("ticks of %s: %r; trying again", url, error)
+                        self._no_ticks.note(f"no ticks from {url}", f"{error!r}; trying again")
                     self.is_interrupted = True
                     await self._choice.check()
                     await asyncio.tasks.sleep(
@@ -208,6 +210,7 @@ class MarketData:
         ) as socket:
             self._confirmed, self._resumed_at = set(), self._sequence
             self.is_interrupted = False
+            self._no_ticks.end()
             subscribing = asyncio.create_task(self._subscribe(socket))
             try:
                 async for message in socket:

@@ -8,6 +8,7 @@ A process that is frozen or cut off from the feed closes no connection, so it is
 from __future__ import annotations
 
 import asyncio
+import logging
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import asynccontextmanager
 from enum import IntEnum
@@ -42,6 +43,7 @@ class ProcessChoice:
         ]
         self.url = self._urls[0]
         """Of the chosen process."""
+        self._was_ready = False
         self._blocks: set[asyncio.Timeout] = set()
         self._task: asyncio.Task[None] | None = None
         self._is_wanted = asyncio.Event()
@@ -107,6 +109,7 @@ class ProcessChoice:
                     if health is _Health.SILENT or _Health.READY not in (before, health):
                         await self._choose_better(session, health)
                     before = health
+                    self._was_ready |= health is _Health.READY
                 finally:
                     checked.set()
                 timer = asyncio.get_running_loop().call_later(CHECK_S, self._is_wanted.set)
@@ -121,7 +124,9 @@ class ProcessChoice:
         if max(found) > health:
             url = others[found.index(max(found))]
             state = health.name.lower().replace("_", " ")
-            logger.warning("market data at %s is %s: using %s", self.url, state, url)
+            # At a start, one of the processes is ready first.
+            level = logging.WARNING if self._was_ready else logging.INFO
+            logger.log(level, "market data at %s is %s: using %s", self.url, state, url)
             self.url = url
             while self._blocks:
                 self._blocks.pop().reschedule(0)

@@ -94,5 +94,5 @@ def test_up_says_that_it_starts_a_new_exchange(
     (tmp_path / "data" / "node-1").mkdir(parents=True)
     assert f"continues the exchange in {tmp_path / 'data'}" in run("up").stderr
     write_exchange_folder(tmp_path)
-    (warning,) = run("up").stderr.splitlines()
-    assert warning.startswith("warning: the nodes use no TLS")
+    (note,) = run("up").stderr.splitlines()
+    assert note.startswith("note: the nodes use no TLS")

@@ -65,9 +65,9 @@ def test_what_is_unwise_or_has_no_effect_is_said_and_the_end(tmp_path: Path) -> 
     plain = "the nodes use no TLS: any user of this machine can enter orders"
     unwise = 'trading_day.time_zone = "EST" has no daylight saving time'
     log = (tmp_path / "data" / "log" / "node-1.log").read_text()
-    for sentence in (plain, unwise):
-        assert f"warning: {sentence}" in stderr
-        assert sentence in log
+    for sentence, word, level in ((plain, "note", "INFO"), (unwise, "warning", "WARNING")):
+        assert f"{word}: {sentence}" in stderr
+        assert f"{level} exchange.wiring.running: {sentence}" in log
     assert DIFFERS not in stderr
     set_key(path, "instruments.AAPL.max_quantity", "40")
     child = up(path)
