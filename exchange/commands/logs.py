@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import os
 import select
 import sys
 from pathlib import Path
@@ -11,6 +12,7 @@ from typing import Final
 import click
 
 from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.machine.extras import IN_IMAGE
 from replicated_exchange.cluster.server.plain_text import plain
 from replicated_exchange.exchange import streams
 from replicated_exchange.exchange.commands.options import (
@@ -25,6 +27,7 @@ from replicated_exchange.exchange.commands.parameters import selection_argument
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.config.partitions import FOLDER_PREFIX
 from replicated_exchange.exchange.log_reader import LogReader, merged
+from replicated_exchange.exchange.other_folders import data_folders
 from replicated_exchange.exchange.output import config_words, joined, program
 from replicated_exchange.exchange.supervision.lifecycle import chosen_partitions
 
@@ -49,7 +52,7 @@ def logs(config: Config, processes: tuple[str, ...], follow: bool, lines: int) -
 
     PROCESS is a name such as node-1 or gateway-fix, or its first words: `node` selects all nodes.
     `up` is the log of `exchange up --detach`. Several logs are merged by time, and each line then
-    starts with its process.
+    starts with its process. The container cli of Docker Compose has the logs of all containers.
     """
     folder, partitions = config.data_dir / "log", chosen_partitions(config, named_partition())
 
@@ -57,12 +60,14 @@ def logs(config: Config, processes: tuple[str, ...], follow: bool, lines: int) -
         return {
             each.full_name(path.stem)
             for each in partitions
-            for path in (each.data_dir / "log").glob("*.log")
+            for data in data_folders(each)
+            for path in (data / "log").glob("*.log")
         }
 
     def path_of(name: str) -> Path:
         partition, own_name = config.named(name)
-        return partition.data_dir / "log" / f"{own_name}.log"
+        paths = [data / "log" / f"{own_name}.log" for data in data_folders(partition)]
+        return next(filter(Path.exists, paths), paths[0])
 
     configured = (each.full_name(one.name) for each in partitions for one in each.processes())
     known = sorted({*written(), *configured})
@@ -77,6 +82,8 @@ def logs(config: Config, processes: tuple[str, ...], follow: bool, lines: int) -
 
     if not follow and not chosen(written()):
         start = f"`{program()} up{config_words(config)}` starts the exchange"
+        if IN_IMAGE in os.environ:
+            start = "on the host, `docker compose logs SERVICE` shows that of a container"
         whose = f" of {joined(processes)}" if processes else ""
         raise Failed(f"{folder} has no log{whose}. Each machine keeps its own logs; {start}")
     expected = chosen(set(known))

@@ -125,7 +125,8 @@ class MarketDataSessionSection(FixClientSettings):
     """Requests that the session may send per second; 0: no limit."""
     extension_packs: bool = True
     """Whether the client's dictionary of FIX.5.0SP2 has the extension packs, which require
-    LastUpdateTime(779) in a full refresh. true fits QuickFIX 1.16, and false QuickFIX/J 2.3."""
+    LastUpdateTime(779) in a full refresh. true fits QuickFIX 1.16, and false QuickFIX/J 2.3 and
+    QuickFIX/Go 0.9."""
 
 
 DEFAULT_NAMES = {

@@ -22,7 +22,7 @@ from replicated_exchange.cluster.server.admission.passwords import PasswordHash
 from replicated_exchange.cluster.server.connection_slots import eviction_candidate
 from replicated_exchange.cluster.server.limited_log import LimitedLog
 from replicated_exchange.gateway.fix.connection import Connection
-from replicated_exchange.gateway.fix.session_layer.logon import password_of
+from replicated_exchange.gateway.fix.session_layer.logon import password_of, version_of
 from replicated_exchange.gateway.fix.session_layer.session import LOGON, FixSession, Traffic
 from replicated_exchange.gateway.fix.session_layer.settings import (
     FixGatewaySettings,
@@ -33,7 +33,8 @@ from replicated_exchange.protocols.fix_validation import printable
 
 CLOSE_TIMEOUT_S: Final = 10
 """For a client to answer a Logout or to close the connection (FIX 4.4, volume 2, Logout)."""
-_of_strangers = LimitedLog(system.logger(__name__))
+logger = system.logger(__name__)
+_of_strangers = LimitedLog(logger)
 
 
 @dataclass(slots=True)
@@ -78,6 +79,15 @@ class Admitted(Protocol):
 
 
 Session = TypeVar("Session", bound=Admitted)
+
+
+def log_logon(
+    comp_id: str, connection: Connection | None, logon: FixMessage, fix: FixSession
+) -> None:
+    """Log a Logon that the gateway has accepted."""
+    peer = "a closed connection" if connection is None else connection.peer
+    text = "%s logged on from %s with %s; the next MsgSeqNums are %d in and %d out"
+    logger.info(text, comp_id, peer, version_of(logon), fix.next_in, fix.next_out)
 
 
 def _password_of(session: Admitted) -> PasswordHash | str | None:
@@ -156,11 +166,19 @@ class ConnectionAdmission(Generic[Session]):
     def _why_not(self, connection: Connection, session: Session | None, message: FixMessage) -> str:
         """The reason to refuse a Logon before its password is checked, or ""."""
         comp_id, target = message.get(49) or "", message.get(56) or ""
-        is_for_us = target == self.settings.sender_comp_id
-        if session is None and is_for_us and comp_id in self.settings.elsewhere:
+        if target != (ours := self.settings.sender_comp_id):
+            return (
+                f"the Logon of {printable(comp_id)} has TargetCompID(56) {printable(target)}, and "
+                f"this exchange is {ours}: set TargetCompID={ours} in the client"
+            )
+        if session is None and comp_id in self.settings.elsewhere:
             return f"{comp_id} belongs to {self.settings.elsewhere[comp_id]}"
-        if session is None or not is_for_us:
-            return f"no session {printable(comp_id)} to {printable(target)}"
+        if session is None:
+            return (
+                f"SenderCompID(49) {printable(comp_id)} is not a session of this gateway: use one "
+                "that `exchange sessions` lists, or add it to exchange.toml and run `exchange "
+                "config apply`"
+            )
         if comp_id in self._removed:
             return f"{comp_id} was removed from the configuration"
         client = session.settings

@@ -47,7 +47,7 @@ from replicated_exchange.cluster.machine.folders import make_folder
 from replicated_exchange.cluster.server import bugs
 from replicated_exchange.gateway.audience import Numbered, audience_of, events_by_reader
 from replicated_exchange.gateway.control import Refused
-from replicated_exchange.gateway.fix.admission import ConnectionAdmission, Counters
+from replicated_exchange.gateway.fix.admission import ConnectionAdmission, Counters, log_logon
 from replicated_exchange.gateway.fix.application.open_requests import (
     LONG_ANSWERS,
     Listings,
@@ -800,6 +800,7 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
         self.act(session, ended, now_ns)
         if fix.state is not SessionState.ACTIVE:
             return
+        log_logon(session.settings.comp_id, connection, logon, fix)
         session.store.append_unsent(0)
         session.was_cut = False
         session.receipt.logged_on(version, 0 if is_reset else session.store.last_event_seq, now_ns)

@@ -30,6 +30,10 @@ from replicated_exchange.protocols.soupbintcp import (
 logger = system.logger(__name__)
 
 _rejection_log = LimitedLog(logger)
+_NO_SUCH_USER = (
+    "there is no such user: use one that `exchange sessions` lists, or add it to exchange.toml and "
+    "run `exchange config apply`"
+)
 
 SESSION: Final = ".session"
 
@@ -323,7 +327,7 @@ def authenticate(
     cannot be probed.
     """
     name, given = normalized_credential(request.username), normalized_credential(request.password)
-    problem, stored, peer = "there is no such user", None, connection.peer
+    problem, stored, peer = _NO_SUCH_USER, None, connection.peer
     if name in users:
         user = users[name].settings
         problem = objection(user.allowed_addresses, user.certificate_name, peer, connection.names)

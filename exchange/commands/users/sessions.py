@@ -55,6 +55,7 @@ _NOTHING: Final[dict[str, Any]] = {
     "needs_restart": [],
     "refused": None,
 }
+_MESSAGES: Final = 20
 _COLUMNS: Final = {
     "session": "comp_id",
     "over": "protocol",
@@ -74,9 +75,23 @@ _COLUMNS: Final = {
 @click.option(
     "--reset", metavar="NAME", help="Restart both sequence numbers of this FIX session at 1."
 )
+@click.option(
+    "--messages", metavar="NAME", help="Print the FIX messages that were sent to this session."
+)
+@click.option(
+    "--last", type=click.IntRange(1), help=f"With --messages: how many.  [default: {_MESSAGES}]"
+)
 @click.option("--reload", is_flag=True, hidden=True)  # a step of `exchange config apply`
-def sessions(config: Config, disconnect: str | None, reset: str | None, reload: bool) -> None:
-    """Show the FIX and OUCH sessions: state and sequence numbers.
+def list_sessions(
+    config: Config,
+    *,
+    disconnect: str | None,
+    reset: str | None,
+    messages: str | None,
+    last: int | None,
+    reload: bool,
+) -> None:
+    """Show the FIX and OUCH sessions: state, sequence numbers and messages.
 
     The columns in and out are the next sequence numbers, and waiting counts the unanswered
     requests. An OUCH session is shown from the gateway where it is open. "unknown" is a session in
@@ -84,12 +99,25 @@ def sessions(config: Config, disconnect: str | None, reset: str | None, reload: 
     gateway's machine, as its user. A disconnected client may reconnect at once. --reset also
     disconnects and discards the messages stored for resends: coordinate it with the client.
     `exchange config apply` changes the clients and their credentials.
+
+    --messages reads the gateway's files, so run it on the gateway's machine or in the container
+    cli. The gateway stores the messages that it sends, and not those that it receives.
     """
+    if messages is not None and (reload or (disconnect, reset) != (None, None)):
+        raise click.UsageError("--messages excludes --disconnect and --reset")
+    if last is not None and messages is None:
+        raise click.UsageError("--last needs --messages NAME")
     if disconnect is not None and reset is not None:
         raise click.UsageError("--disconnect and --reset exclude each other")
     if reload and (disconnect, reset) != (None, None):
         raise click.UsageError("--reload excludes --disconnect and --reset")
-    if reload:
+    if messages is not None:
+        from replicated_exchange.exchange.commands.users.sent_messages import (  # slow to import
+            show_messages,
+        )
+
+        show_messages(config, messages, last or _MESSAGES)
+    elif reload:
         reload_here(config)
     elif disconnect is not None:
         _tell(config, "disconnect", disconnect, "is disconnected")

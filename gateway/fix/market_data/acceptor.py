@@ -16,7 +16,11 @@ from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.machine.folders import make_folder
 from replicated_exchange.cluster.server import bugs
 from replicated_exchange.gateway.control import Refused
-from replicated_exchange.gateway.fix.admission import ConnectionAdmission, ConnectionCounters
+from replicated_exchange.gateway.fix.admission import (
+    ConnectionAdmission,
+    ConnectionCounters,
+    log_logon,
+)
 from replicated_exchange.gateway.fix.application.requests import OTHER, REJECTS
 from replicated_exchange.gateway.fix.connection import Connection
 from replicated_exchange.gateway.fix.inbox import Inbox
@@ -219,6 +223,7 @@ class Acceptor(BaseOrderEntry[FixGatewaySettings]):
         ended = fix.accept(0, now_ns)
         if ended is None and is_first:
             self.counters.logons += 1
+            log_logon(fix.peer, client.connection, logon, fix)
             client.connection.is_logged_on = True
             client.conversation = self.application.open(client)
         return ended

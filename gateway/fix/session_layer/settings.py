@@ -70,7 +70,7 @@ class FixSessionSettings(FixClientSettings):
     extension_packs: bool = True
     """Whether the client's dictionary of FIX.5.0SP2 has the extension packs, which require
     LastUpdateTime(779) in a snapshot of a book. true fits QuickFIX 1.16, and false QuickFIX/J
-    2.3."""
+    2.3 and QuickFIX/Go 0.9."""
 
 
 @dataclass(frozen=True)
