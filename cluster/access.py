@@ -40,7 +40,7 @@ _FOR_ALL: Final = ("ping", "exchange", "status")
 tuples, because a request may be unhashable."""
 _FOR_ROLES: Final = (
     *("commits", "cpu", "mark", "operators", "recorders", "nodes", "losses", "age", EDGE_QUERY),
-    "holders",
+    *("holders", "elections", "log_tail"),
 )
 """Queries for nodes and for every role, like those of the service. All others change something or
 reveal operators' actions, and need the operator role."""

@@ -895,16 +895,18 @@ class ClusterClient:
         self._refusing.discard(node_id)
         self.refusal_code, self.denial, self._welcomed_at_event = None, "", last
         self._leader = link
-        self._leader_term = term
+        is_new_term, self._leader_term = term > self._leader_term, term
         if not self._opened:
             self._opened, self.opened_at = True, (last, log_index)
         if self.last_event_seq == -1:
             self.last_event_seq = last
-        again = self._queue.frames_after(logged)
+        again, count = self._queue.frames_after(logged), 0
         if again:
             count = again[-1].last_number - max(logged, again[0].first_number - 1)
             logger.info("node %d is the leader: resending %d commands", node_id, count)
         self._send(link, again + self._queue.pack())
+        if count and is_new_term and self._tasks:  # a simulated leader records no elections
+            link.write((FrameKind.QUERY, 0, "node", ("resent", count)))  # the answer is ignored
         self._set_state(ConnectionState.READY)
         if self._first_leader is not None and not self._first_leader.done():
             self._first_leader.set_result(None)

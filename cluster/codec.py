@@ -698,6 +698,14 @@ _RAFT_FIELDS: Final[dict[str, dict[str, type]]] = {
     "position": {"term": int, "last_log_index": int, "last_log_term": int},
     "disk": {"is_short": bool},
     "availability": {"tally": bytes},
+    "elections": {"record": bytes},
+    "ended_term": {
+        "term": int,
+        "leader": int,
+        "age_us": int,
+        "cause": str,
+        "lacked_majority": bool,
+    },
     "clock_request": {"asked_ns": int},
     "clock": {"asked_ns": int, "time_ns": int, "agrees": bool},
 }

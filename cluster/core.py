@@ -20,6 +20,7 @@ from replicated_exchange.cluster.availability import Availability, Objective
 from replicated_exchange.cluster.consensus.epochs import Site
 from replicated_exchange.cluster.consensus.founding import Founding
 from replicated_exchange.cluster.consensus.member import Consensus
+from replicated_exchange.cluster.elections import ElectionRecord
 from replicated_exchange.cluster.gaps import Gaps
 from replicated_exchange.cluster.hash_points import StateHashes
 from replicated_exchange.cluster.identity import Identity, Introductions, check_identity, listed
@@ -30,7 +31,7 @@ from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.member_view import MemberView
 from replicated_exchange.cluster.membership import Membership
 from replicated_exchange.cluster.replica import ClientRecord
-from replicated_exchange.cluster.runtime import Runtime
+from replicated_exchange.cluster.runtime import Message, Runtime
 from replicated_exchange.cluster.service import Service
 from replicated_exchange.cluster.settings import NodeSettings
 from replicated_exchange.cluster.snapshots.node_storage import NodeStorage, check_shard
@@ -73,6 +74,7 @@ class NodeCore:
     * `scheduled_commands` returns the commands that are due as time passes.
     * `collect_garbage()` follows each few thousand events, once they are published and released.
     * `cpu_clock_ns` is the CPU time of this thread. The leader sizes its entries by it.
+    * `records_elections` is off in the simulation, whose nodes have no real folders.
     * `make_site` is called once the file or the log has two sites. It may raise Superseded.
     """
 
@@ -96,6 +98,7 @@ class NodeCore:
         keeper: CommandKeeper | None = None,
         trace: NodeTrace | None = None,
         objective: Objective | None = None,
+        records_elections: bool = False,
         make_site: Callable[[NodeCore], SitePart] | None = None,
     ) -> None:
         self.settings, self._runtime = settings, runtime
@@ -159,8 +162,9 @@ class NodeCore:
             may_take_long=self._may_take_long,
             on_change=self._role_changed,
             on_fatal=on_fatal,
-            on_connected=self.availability.send,
+            on_connected=self._peer_connected,
             on_tally=self.availability.received,
+            on_record=self._record_received,
             may_vote=may_vote,
             founding=self.founding,
             set_voter=self._set_voter,
@@ -172,6 +176,9 @@ class NodeCore:
             steady_clock_ns=steady_clock_ns,
             rng=self.rng,
         )
+        self.election_record: ElectionRecord | None = None
+        if records_elections:
+            self.election_record = ElectionRecord(settings, self.raft, self.membership, runtime)
         self.clock, self.snapshots = self.raft.clock, self.raft.snapshots.keeper
         self.hashes = StateHashes(self.replica, runtime, lambda: self.raft.behind_leader)
         self.leadership: Leadership = Leadership(
@@ -222,6 +229,8 @@ class NodeCore:
         if self.site is not None:
             self.site.close()
         await self.raft.close()
+        if self.election_record is not None:
+            self.election_record.close()
 
     # --- the folder ---
 
@@ -319,6 +328,11 @@ class NodeCore:
         self.leadership.client_left(client_id)
         self.availability.count_soon()
 
+    def commands_resent(self, count: int) -> None:
+        """A client has resent commands that it had sent to an earlier leader."""
+        if self.election_record is not None:
+            self.election_record.commands_resent(count)
+
     def client_record(self, client_id: str) -> ClientRecord | None:
         """Return a client's record in the replicated state."""
         return self.replica.clients.get(client_id)
@@ -354,6 +368,17 @@ class NodeCore:
             self.clock.log_reached(self.applier.apply(index, term, payload).time_ns)
         self.applier.collect_garbage_if_due()
 
+    # --- peers ---
+
+    def _peer_connected(self, peer_id: int) -> None:
+        self.availability.send(peer_id)
+        if self.election_record is not None:
+            self.election_record.connected(peer_id)
+
+    def _record_received(self, message: Message) -> None:
+        if self.election_record is not None:
+            self.election_record.received(message)
+
     # --- roles ---
 
     def _members_changed(self, before: Membership, now: Membership) -> None:
@@ -382,4 +407,8 @@ class NodeCore:
                 self.leadership.begin()
                 self.availability.begin()
                 self.changes.look_soon()
+        if self.election_record is not None:
+            self.election_record.role_changed(
+                takes_orders=role is NodeRole.LEADER, is_first_start=self.replica.is_blank()
+            )
         self.leadership.check_own_clock()

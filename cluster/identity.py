@@ -69,9 +69,11 @@ class Introduction(NamedTuple):
     """That of the latest membership that it knows."""
     epoch: int = 0
     """The epoch to which the end of its log belongs."""
+    records_elections: bool = False
+    """Whether its program knows the messages of cluster/elections.py."""
 
 
-_TYPES: Final = (str, tuple, int, str, tuple, tuple, tuple, int, int, int, int)
+_TYPES: Final = (str, tuple, int, str, tuple, tuple, tuple, int, int, int, int, bool)
 _RELEASED_FIELDS: Final = 7
 _LENGTHS: Final = {"committed": 3, "last": 3, "remembered": 2}
 
@@ -157,6 +159,7 @@ class Introductions:
             logged_rules=self.logged_rules(),
             serial=0 if self.nodes is None else self.nodes().serial,
             epoch=self.epoch(),
+            records_elections=True,
         )
 
     def is_new_node(self, peer_id: int, theirs: Introduction) -> bool:

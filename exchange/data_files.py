@@ -162,6 +162,12 @@ KINDS: Final = (
         Format.UNCHECKED,
         *(Backup.LEFT_OUT, Restore.ABSENT, Rescue.COPIED, Reset.SET_ASIDE),
     ),
+    Kind(
+        "the record of recent elections",
+        ("node-*/elections",),
+        Format.UNCHECKED,
+        *(Backup.LEFT_OUT, Restore.ABSENT, Rescue.COPIED, Reset.SET_ASIDE),
+    ),
     Kind("the active site, as the witness knows it", ("witness/fence*",), *_TRANSIENT),
     Kind(
         "since when a FIX gateway's site takes orders",

@@ -48,6 +48,7 @@ HOMES = {
     "msgspec": {
         "cluster.availability",
         "cluster.codec",
+        "cluster.elections",
         "cluster.membership",
         "cluster.submissions",
         "cluster.sites",

@@ -567,6 +567,10 @@ class ClientConnection(TcpConnection):
         match request:
             case (_, "node", ("events", tuple(owners), int(from_event_seq), bool(needs_all))):
                 return self._past_events(owners, from_event_seq, needs_all)
+            case (_, "node", ("resent", int(count))) if self.welcomed:
+                return self._host.commands_resent(count)
+            case (_, "node", (str(question), *sessions)) if question == UNGRANTED_QUERY:
+                return self._ungranted(sessions)
             case (_, "site", question):
                 return self._ask_site(question)
             case (_, "notes", question):

@@ -17,7 +17,7 @@ from __future__ import annotations
 
 import random
 from collections.abc import Callable
-from typing import Final
+from typing import Final, NamedTuple
 
 from replicated_exchange import native
 from replicated_exchange.cluster.clock import NodeClock
@@ -52,7 +52,22 @@ _PAUSE_MEMORY_S: Final = 10.0
 _CAMPAIGN_DOUBLINGS_MAX: Final = 5
 _ROUND_DOUBLINGS_MAX: Final = 4
 
+NO_LEADER_YET: Final = "there was no leader"
+VOTERS_CHANGED: Final = "the voters have changed"
+
 logger = system.logger(__name__)
+
+
+class EndedTerm(NamedTuple):
+    """The end of a term that had a leader, as one member has seen it (cluster/elections.py)."""
+
+    term: int
+    leader_id: int
+    until_s: float
+    """When this member last heard the leader, or as the leader last heard a majority."""
+    cause: str
+    lacked_majority: bool = False
+    """This member was the leader, and has stepped down because no majority answered."""
 
 
 class ElectionTimer:
@@ -75,8 +90,8 @@ class ElectionTimer:
         self.voter_count = len(members)
         self.rank = members.index(node_id) if node_id in members else 0
         self.round = 0
-        self.cause = "there was no leader"
-        """Reason for the latest round, for the log."""
+        self.cause = NO_LEADER_YET
+        """Reason for the latest round, for the log and the record of elections."""
         self.led_until_s = now_s
         """When this member last heard a leader or led."""
         self._node_id = node_id
@@ -132,20 +147,20 @@ class ElectionTimer:
             self.leader_id = None
             self._awaits_turn = True
             self._busy_until_s = 0.0
-            self.cause = f"the connection to the leader, node {peer_id}, broke"
+            self.cause = f"the connection to node {peer_id} was closed"
 
     def stepped_down(self, now_s: float) -> None:
         """This member no longer leads: let the others stand first."""
         if self.leader_id == self._node_id:
             self.leader_id = None
-            self.cause = "this node stepped down, and no other node leads"
+            self.cause = f"node {self._node_id} stepped down"
             self._deadline_s = now_s + self._suspect_after_s
 
     def new_epoch(self, first_id: int, now_s: float) -> None:
         """The voters have changed: stand without a timeout, after node `first_id`."""
         order = sorted(self._members, key=lambda member: member != first_id)
         self._deadline_s = now_s + order.index(self._node_id) * STAGGER_S
-        self.cause = "the voters have changed"
+        self.cause = VOTERS_CHANGED
 
     @property
     def deadline_s(self) -> float:
@@ -185,9 +200,7 @@ class ElectionTimer:
         if now_s < self._deadline_s:
             return False
         self.round += 1
-        if self.leader_id is not None:
-            silence_ms = 1000 * (now_s - self._last_heard_s)
-            self.cause = f"the leader, node {self.leader_id}, was silent for {silence_ms:.0f} ms"
+        self._note_silence(now_s)
         self._granted = {self._node_id}
         self._is_asking, self._awaits_turn = True, False
         factor = 1 << self._round_doublings
@@ -195,6 +208,19 @@ class ElectionTimer:
         self._grants_end_s = now_s + GRANT_S * factor
         self._deadline_s = now_s + (0.030 + 0.030 * self._rng.random()) * factor + self._stagger_s()
         return True
+
+    def other_stands(self, now_s: float) -> None:
+        """Note the cause of another member's election. While the leader is heard, pre-votes are
+        denied, so the leader itself has asked for that election."""
+        if self.leader_id is not None and now_s - self._last_heard_s < self._suspect_after_s:
+            self.cause = f"node {self.leader_id} handed over"
+        else:
+            self._note_silence(now_s)
+
+    def _note_silence(self, now_s: float) -> None:
+        if self.leader_id not in (None, self._node_id):
+            silence_ms = 1000 * (now_s - self._last_heard_s)
+            self.cause = f"node {self.leader_id} was silent for {silence_ms:,.0f} ms"
 
     def grants(
         self, peer_id: int, message: Message, *, now_s: float, term: int, last: Position
@@ -281,6 +307,8 @@ class Elections:
     ) -> None:
         self.may_vote = may_vote
         self.campaigns = 0
+        self.asked_term = 0
+        """The latest term in which a candidate has asked for this member's vote."""
         self._timer = timer
         self._journal = journal
         self._core = core
@@ -348,8 +376,11 @@ class Elections:
                     self._campaign(now_s)
             case "campaign_now":
                 if message["term"] == core.term and peer_id == timer.leader_id:
+                    timer.cause = f"node {peer_id} handed over"
                     self._campaign(now_s)
             case "request_vote":
+                self.asked_term = message["term"]
+                timer.other_stands(now_s)
                 if self._may_elect(message) and self._gate.has_room():  # a vote is written, too
                     core.deliver(peer_id, message)
             case "response_vote":
@@ -361,6 +392,10 @@ class Elections:
             case "position" if not self.may_vote:
                 # The first answer counts: later entries cannot rest on a forgotten promise.
                 self._positions.setdefault(peer_id, (message["term"], _log_end(message)))
+
+    def voters_in(self, term: int) -> list[int]:
+        """The other members that have voted for this one in the current term."""
+        return self._votes.voters_in(term)
 
     def _answer_pre_vote(self, peer_id: int, question: Message, now_s: float) -> None:
         term, last = self._core.term, (self._journal.last_term, self._journal.last_index)

@@ -227,6 +227,10 @@ class VoteCount:
         self._last_terms[voter] = term
         return is_first
 
+    def voters_in(self, term: int) -> list[int]:
+        """The other members whose votes in the current term have arrived."""
+        return [voter for voter, last in self._last_terms.items() if last == term]
+
 
 def needs_durable_log(message: Message, *, acknowledgements_wait: bool) -> bool:
     """Whether an outgoing message promises something about the disk: votes always do, and

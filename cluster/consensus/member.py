@@ -29,7 +29,13 @@ from replicated_exchange.cluster.clock import MESSAGES as CLOCK_MESSAGES
 from replicated_exchange.cluster.clock import NodeClock
 from replicated_exchange.cluster.consensus import guard
 from replicated_exchange.cluster.consensus.disk_gate import DiskGate
-from replicated_exchange.cluster.consensus.election import STALL_S, Elections, ElectionTimer
+from replicated_exchange.cluster.consensus.election import (
+    STALL_S,
+    VOTERS_CHANGED,
+    Elections,
+    ElectionTimer,
+    EndedTerm,
+)
 from replicated_exchange.cluster.consensus.epochs import Epochs, Site
 from replicated_exchange.cluster.consensus.founding import Founding
 from replicated_exchange.cluster.consensus.log_feed import LogFeed
@@ -76,6 +82,7 @@ class Consensus:
     * `on_change()`: role, term, leader, standby or the verdict on this node's clock has changed.
     * `on_fatal(error)`: the process must stop: a broken disk, a violated safety rule, or a bug.
     * `on_connected(peer_id)`, `on_tally(packed)`: for availability.py.
+    * `on_connected(peer_id)`, `on_record(message)`: for elections.py.
     """
 
     __slots__ = native.slots_of("Consensus")
@@ -95,6 +102,7 @@ class Consensus:
         on_fatal: Callable[[BaseException], None],
         on_connected: Callable[[int], None],
         on_tally: Callable[[bytes], None],
+        on_record: Callable[[Message], None],
         may_vote: bool,
         founding: Founding,
         set_voter: Callable[[bool], None],
@@ -122,6 +130,8 @@ class Consensus:
         self.pauses = Pauses()
         self.is_standby = False
         self.leader_changes = 0
+        self.ended_term: EndedTerm | None = None
+        """The last leader that this process has followed or been, before the present one."""
         self.disk_reports: dict[int, bool] = {}
         """Whether each connected peer is short of room, once it has said so (disk_space.py)."""
         self._settings = settings
@@ -131,11 +141,14 @@ class Consensus:
         self._on_change = on_change
         self._on_fatal = on_fatal
         self._on_connected, self._on_tally = on_connected, on_tally
+        self._on_record = on_record
         self._acknowledgements_wait = settings.durability is Durability.MAJORITY_DISK
         self._delivery: guard.Delivery | None = None
         """The append_entries that pysyncobj is answering at this moment."""
         self._leader_position = (0, 0, 0.0)
         """Term and commit index of the leader, and when it sent them."""
+        self._followed_id = 0
+        """The leader that has sent them."""
         self._last_view: tuple[Any, ...] = ()
         self._last_leader: int | None = None
         self._led_term = 0
@@ -252,10 +265,15 @@ class Consensus:
         self._cancel_announcement()
         self._end_idleness()
         self._gate.drop_held()
+        self._note_end_of_term()
+        has_other_voters = voters != self.voters and bool(self.links.connected)  # not at a start
         self.voters, self._leader_position = voters, (0, 0, 0.0)
         self._core = self._new_core(voters=voters, base_index=old.applied_index)
         self._core.commit(old.commit_index)
         self._timer = self._new_timer()
+        if has_other_voters:
+            self._timer.cause = VOTERS_CHANGED
+            self.ended_term = self.ended_term and self.ended_term._replace(cause=VOTERS_CHANGED)
         self.snapshots.rebind(self._core, self._timer)
         self.elections = self._new_elections(self.elections.may_vote)
         self.elections.campaigns = campaigns
@@ -396,6 +414,10 @@ class Consensus:
         return self._leader_position[0], self._leader_position[2]
 
     @property
+    def election_cause(self) -> str:
+        return self._timer.cause
+
+    @property
     def majority_silence_s(self) -> float:
         return self._core.majority_silence_s
 
@@ -489,6 +511,8 @@ class Consensus:
             core = self._core
             if kind == "availability":
                 self._on_tally(message["tally"])
+            elif kind in ("elections", "ended_term"):
+                self._on_record(message)
             elif self.observer is not None or peer_id not in self.network.ids:
                 self._handle_without_vote(peer_id, message)
             elif kind == "next_node_idx":
@@ -662,6 +686,10 @@ class Consensus:
             self._delivery = delivery
             self._core.deliver(peer_id, delivery.message)
             self._delivery = None
+            if message["term"] != self._leader_position[0]:
+                self._timer.other_stands(self._time())
+                self._note_end_of_term()
+            self._followed_id = peer_id
             self._heard_leader(peer_id, message)
         elif delivery.reply is not None:
             self.network.send(peer_id, delivery.reply)
@@ -886,9 +914,11 @@ class Consensus:
             for peer_id in self.network.connected:
                 self._remember_acknowledged(peer_id)
             self._timer.stepped_down(self._time())
+            self._note_end_of_own_term()
             text = "no longer the leader (term %d); the others were last heard %s ms ago"
             logger.warning(text, core.term, core.silences_ms)
         elif core.is_leader and not self._led_term:
+            self._note_end_of_term()
             self._timer.leads(self._time())
             logger.info("leader of term %d", core.term)
         if self.leader_id not in (None, self._last_leader):
@@ -898,6 +928,21 @@ class Consensus:
         self._led_term = core.term if core.is_leader else 0
         self._or_fail(self._on_change)
         self._review_way()
+
+    def _note_end_of_term(self) -> None:
+        """Call before this node forgets the leader that it has followed."""
+        term, _, heard_s = self._leader_position
+        if term and (self.ended_term is None or term >= self.ended_term.term):
+            self.ended_term = EndedTerm(term, self._followed_id, heard_s, self._timer.cause)
+
+    def _note_end_of_own_term(self) -> None:
+        node_id, silence_s = self._settings.node_id, max(self.majority_silence_s, 0.0)
+        lacked_majority = silence_s > self._settings.suspect_after_ms / 1000
+        if lacked_majority:
+            self._timer.cause = f"node {node_id} lost its majority"
+        self.ended_term = EndedTerm(
+            self._led_term, node_id, self._time() - silence_s, self._timer.cause, lacked_majority
+        )
 
     def _update_standby(self) -> None:
         """The leader keeps its standby while it is connected: each change repeats or omits messages

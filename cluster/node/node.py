@@ -26,6 +26,7 @@ from replicated_exchange.cluster.confirmed_losses import losses_of, unheld_loss
 from replicated_exchange.cluster.core import NodeCore, SitePart
 from replicated_exchange.cluster.directory import Learned, keep_in_background
 from replicated_exchange.cluster.disk_space import DiskSpace
+from replicated_exchange.cluster.elections import ELECTIONS_QUERY
 from replicated_exchange.cluster.errors import EntryFailed, NodeRemoved, Superseded
 from replicated_exchange.cluster.failed_entry import OF_THE_MACHINE, cause_of, failed_entry
 from replicated_exchange.cluster.gaps import UNHELD
@@ -56,6 +57,7 @@ if TYPE_CHECKING:
     from replicated_exchange.cluster.retention.source import ArchiveSource
 
 logger = system.logger(__name__)
+_TAIL_ENTRIES: Final = 50
 _of_queries = LimitedLog(logger)
 
 
@@ -160,6 +162,7 @@ class Node:
             keeper=self._keeper,
             trace=self._trace,
             objective=self._objective,
+            records_elections=True,
             make_site=partial(_site_member, storage, runtime),
         )
         self.core.members.listen(lambda before, now: self._keep_members())
@@ -514,6 +517,8 @@ _READS: Final[dict[str, Callable[[Node], Any]]] = {
     "losses": lambda node: losses_of(node.core.replica.membership, node.core.replica.actions),
     "holders": lambda node: last_holders(node.core.replica.clients),
     "timings": lambda node: {name: each.counted[1] for name, each in node.core.timings.items()},
+    ELECTIONS_QUERY: lambda node: node.core.election_record and node.core.election_record.packed(),
+    "log_tail": lambda node: log_tail(node.core),
     "commits": lambda node: list(node.core.applier.recent_commits),
     "cpu": lambda node: list(node.core.leadership.recent_cpu),
 }
@@ -524,6 +529,29 @@ def known_queries(service: type[Service]) -> list[str]:
     """Return the names of all queries to a node."""
     of_service = (*service.queries, *service.operator_queries)
     return [*_READS, *of_service, "mark", "change_nodes", *(name for (name,) in _REQUESTS)]
+
+
+def log_tail(core: NodeCore) -> dict[str, Any]:
+    """Return a node's place in Raft, and its last log entries without their content. The empty
+    entry with which a leader starts its term has the size 0."""
+    raft, journal, mark = core.raft, core.raft.journal, core.hashes.latest
+    first = max(journal.first_index, journal.last_index - _TAIL_ENTRIES + 1)
+    voted_for = journal.durable_term_vote[1] if journal.durable_term_vote[0] == raft.term else None
+    return {
+        "role": str(core.role),
+        "term": raft.term,
+        "leader_id": raft.leader_id,
+        "voted_for": int(voted_for) if voted_for and voted_for.isdigit() else None,
+        "commit_index": raft.commit_index,
+        "applied_index": raft.applied_index,
+        "last_log_index": journal.last_index,
+        "state_hash": None if mark is None else mark.state_hash,
+        "state_hash_log_index": None if mark is None else mark.log_index,
+        "entries": [
+            {"index": index, "term": term, "bytes": len(command) - 1 if command[:1] == b"\0" else 0}
+            for command, index, term in map(journal.entry, range(first, journal.last_index + 1))
+        ],
+    }
 
 
 def observer_facts(core: NodeCore) -> dict[str, Any]:

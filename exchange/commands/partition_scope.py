@@ -45,7 +45,7 @@ _OF_ALL: Final = (
     *("trades", "sessions", "compliance approvals list", "clearing rules"),
     *("market fair-access report", "market routes fills", "instruments dividends"),
     *("backup", "restore", "reset", "recovery confirm-restore", "cluster roll", "cluster upgrade"),
-    *("clearing collect", "cluster accept-clock", "cluster fairness"),
+    *("clearing collect", "cluster accept-clock", "cluster fairness", "cluster elections"),
     *("accounts statement", "audit list"),
     *(f"report {name}" for name in ("orders", "trades", "executions", "routes", "volume")),
     *("report fill-rate", "report quality", "records store status", "records store prune"),

@@ -303,6 +303,8 @@ MAY_ASK: Final = {
     "nodes": WITH_A_ROLE | {"node"},
     "change_nodes": {"operator"},
     "cpu": WITH_A_ROLE | {"node"},
+    "elections": WITH_A_ROLE | {"node"},
+    "log_tail": WITH_A_ROLE | {"node"},
     "configuration": WITH_A_ROLE | {"node"},
     "mark": WITH_A_ROLE | {"node"},
     "accounts": {"operator", "page"},

@@ -1,0 +1,55 @@
+"""elections: who has led, why that has changed, and how long trading has paused."""
+
+from __future__ import annotations
+
+from dataclasses import asdict
+from datetime import UTC, datetime
+from typing import Any
+
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.exchange.commands.nodes import concerned, of_those_there
+from replicated_exchange.exchange.commands.options import cli, config_verb
+from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.elections import Election, read_elections
+from replicated_exchange.exchange.nodes import Nodes
+from replicated_exchange.exchange.output import Table, joined, report, say
+
+
+@config_verb(cli, "cluster elections", "exchange cluster elections")
+def list_elections(config: Config) -> None:
+    """List the recent elections, with their causes and pauses.
+
+    The pause lasts from the last sign of the old leader's work until the new one takes orders.
+    Resent commands are those that gateways had sent to the old leader in vain. Each node keeps the
+    last 100 elections, and one node that answers is enough.
+    """
+    found = of_those_there(concerned(config), lambda each: system.run(read_elections(Nodes(each))))
+    facts: list[dict[str, Any]] = []
+    tables = []
+    for each, (elections, missing) in found:
+        where = f" of partition {each.partition}" if config.partitions else ""
+        label = {"partition": each.partition} if config.partitions else {}
+        facts += [label | _facts(election) for election in elections]
+        tables.append(Table(f"Elections{where}", map(_shown, elections)))
+        for problem in missing.values():
+            say(f"the list{where} is that of the other nodes, because {problem}")
+    report({"elections": facts}, *tables)
+
+
+def _facts(election: Election) -> dict[str, Any]:
+    moment = datetime.fromtimestamp(election.time_ns / 1e9, UTC)
+    unknown = {} if election.votes else {"resent_commands": None}
+    return {"time": moment.isoformat(timespec="milliseconds"), **asdict(election), **unknown}
+
+
+def _shown(election: Election) -> dict[str, Any]:
+    return {
+        "time": _facts(election)["time"],
+        "term": election.term,
+        "old leader": "-" if election.old_leader is None else election.old_leader,
+        "new leader": election.new_leader,
+        "votes": joined(election.votes) or "-",
+        "pause": "-" if election.pause_ms is None else f"{election.pause_ms:,.0f} ms",
+        "resent": election.resent_commands if election.votes else "-",
+        "cause": election.cause,
+    }
