@@ -27,6 +27,7 @@ class Rules:
         since_5 = version >= 5
         since_6 = version >= 6
         since_7 = version >= 7
+        since_8 = version >= 8
 
         # Orders
         self.replace_can_fill = since_4
@@ -201,6 +202,8 @@ class Rules:
         self.judges_whole_accounts = since_7
         """Partitions state the figures of their sub-accounts. Orders, payouts, calls and
         liquidations follow from their sum, and a run of settlement waits for the cash of others."""
+        self.counts_unsettled_shares_once = since_8
+        """A refusal names no more unsettled shares than the position has."""
         self.states_margin_calls = since_6
         """A statement of all balances names the accounts below their margin. From the first such
         statement on, the ledger of clearing pays creditors only what debtors have covered."""

@@ -56,10 +56,14 @@ def refusal_of_shares(state: ExchangeState, position: Position, shares: int) -> 
     free = position.quantity - position.open_sell
     if follows_ledger(state):
         open_shares = awaited(state, position.account, symbol)
-        if shares <= (spare := max(free - open_shares.total(), 0)):
+        unsettled = open_shares.total()
+        if shares <= (spare := max(free - unsettled, 0)):
             return ""
+        if state.rules.counts_unsettled_shares_once:
+            # The entitlement of lent shares waits both for the ledger and for their return.
+            unsettled = min(unsettled, position.quantity)
         return (
-            f"{name} has {spare:,} settled {symbol} to spare, and {open_shares.total():,} have not "
+            f"{name} has {spare:,} settled {symbol} to spare, and {unsettled:,} have not "
             f"settled: {shares:,} cannot leave. {_until_when(state, name, open_shares)}"
         )
     due = settlement_cash.unsettled_purchases(state, position)

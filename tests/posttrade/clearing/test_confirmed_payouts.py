@@ -15,6 +15,7 @@ from replicated_exchange.oms.queries.clearing import payout_warnings
 from replicated_exchange.oms.state import work
 from replicated_exchange.oms.state.clearing import DATES_KEPT
 from replicated_exchange.oms.trading.restore_renumbering import renumber
+from replicated_exchange.oms.version import RULES_VERSION
 from replicated_exchange.posttrade.clearing.inputs import AnnounceDividend, Lend
 from replicated_exchange.posttrade.clearing.ledger import CASH, Kind
 from replicated_exchange.posttrade.ledger import receivables
@@ -329,6 +330,24 @@ def test_rights_are_exercised_only_with_settled_rights_and_cash():
     lab.settle(TUESDAY)
     lab.confirm()
     assert (exercise("B", 100), exercise("S", 100)) == ("", "")
+
+
+@pytest.mark.parametrize(("version", "unsettled"), [(7, 105), (RULES_VERSION, 100)])
+def test_the_rights_of_lent_shares_count_once_among_the_unsettled(version, unsettled):
+    lab = opened(seller=(CASH_ACCOUNT, 10_000), version=version)
+    lab.must(Lend("S", "X", "ACME", 5))
+    lab.close()
+    lab.confirm()
+    lab.list("RIGHT", money(2))
+    assert lab.action(ActionKind.RIGHTS, 1, 4, "RIGHT", "50")
+
+    def exercise(rights):
+        return refusal(lab.do(CommandKind.EXERCISE_RIGHTS, "S", "RIGHT", rights))
+
+    assert f"0 settled RIGHT to spare, and {unsettled} have not settled" in exercise(8)
+    lab.confirm()
+    assert "95 settled RIGHT to spare, and 5 have not settled" in exercise(96)
+    assert exercise(8) == ""
 
 
 def test_more_trades_than_a_history_has_are_netted_exactly(monkeypatch):
