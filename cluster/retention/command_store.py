@@ -42,7 +42,9 @@ class CommandStore:
     def __init__(
         self, directory: Path, base_index: int, disk: Disk, segment_bytes: int = SEGMENT_BYTES
     ) -> None:
-        has_files = bool(COMMAND_FILES.firsts(disk.list_directory(directory)))
+        # The files of a restored node start after its snapshot, and the journal writes them again.
+        firsts = COMMAND_FILES.firsts(disk.list_directory(directory))
+        has_files = any(first <= base_index for first in firsts)
         self.files = DayFiles(
             COMMAND_FILES,
             directory,
