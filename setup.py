@@ -8,6 +8,7 @@ EXCHANGE_COMPILED=1 that is an error instead.
 from __future__ import annotations
 
 import os
+import py_compile
 import shutil
 from pathlib import Path
 
@@ -29,10 +30,13 @@ PTH_LINE = (
 )
 """It must not import the package: the folder of the script is not on the path yet, and pytest warns
 of a plugin that is imported already."""
+OLD_NAMES = ("cluster", "exchange", "harness", "marketdata", "matching", "oms", "protocols")
+STUB = f"from {PACKAGE}.old_names import replace_stub; replace_stub(__name__, __spec__)\n"
 
 
 class BuildWithOldNames(build_py):
-    """Adds the .pth file that runs replicated_exchange/old_names.py."""
+    """Adds the .pth file that runs replicated_exchange/old_names.py, and the stubs that take its
+    place after `pip install --target`."""
 
     def run(self) -> None:
         finder, target = Path(PACKAGE, "old_names.py"), self.build_lib
@@ -44,6 +48,21 @@ class BuildWithOldNames(build_py):
         super().run()
         line = PTH_LINE.format(name=f"{PACKAGE}.old_names", path=finder.as_posix())
         Path(target, f"{PACKAGE}.pth").write_bytes(line.encode("ascii", "backslashreplace"))
+        if not self.editable_mode:
+            self.distribution.data_files = [("", self._stubs())]
+
+    def _stubs(self) -> list[str]:
+        """Python reads no .pth file in the folder of `--target`. Data files go to that folder too,
+        and otherwise to the prefix, where they hide no module. They are bytecode, so that they
+        cannot overwrite a user's file such as exchange.py."""
+        folder = Path(self.get_finalized_command("build").build_base, "old_names")
+        folder.mkdir(parents=True, exist_ok=True)
+        (source := folder / "stub.py").write_text(STUB)
+        stubs = [str(folder / f"{name}.pyc") for name in OLD_NAMES]
+        mode = py_compile.PycInvalidationMode.UNCHECKED_HASH
+        for stub in stubs:
+            py_compile.compile(str(source), stub, "<stub>", doraise=True, invalidation_mode=mode)
+        return stubs
 
 
 setup(

@@ -5,6 +5,7 @@ code of that name wins.
 
 setup.py writes a .pth file that runs this file at each start of Python, without importing the
 package. It must therefore stay small, and import nothing that Python has not loaded by then.
+After `pip install --target` Python reads no .pth file, and a stub for each name imports this one.
 """
 
 import os
@@ -66,6 +67,30 @@ class OldNames:
         """`python -m` runs this code."""
         source = f"import runpy; runpy.run_module('{PACKAGE}.{name}', None, '__main__', True)"
         return compile(source, f"<{name}>", "exec")
+
+
+def replace_stub(run_name: str, stub: "ModuleSpec") -> None:
+    """Put the module that an old name means in the place of its stub, or run it for `python -m`."""
+    import runpy  # noqa: PLC0415
+    from importlib.machinery import FileFinder, PathFinder  # noqa: PLC0415
+    from importlib.util import module_from_spec  # noqa: PLC0415
+
+    name = stub.name
+    if run_name == "__main__":
+        runpy.run_module(f"{PACKAGE}.{name}", run_name="__main__", alter_sys=True)
+        return
+    assert stub.origin, f"the stub of {name} has no file"
+    folder, file = os.path.split(stub.origin)
+    others = [each for each in sys.path if not os.path.exists(os.path.join(each, file))]
+    # Python prefers the stub to later entries of the path, and to folders without __init__.py.
+    for hidden in (PathFinder.find_spec(name, others), FileFinder(folder).find_spec(name)):
+        if hidden and _is_foreign(hidden):
+            sys.modules[name] = module = module_from_spec(hidden)
+            assert hidden.loader, "module_from_spec gives a loader to a folder"
+            hidden.loader.exec_module(module)
+            return
+    __import__(new_name := f"{PACKAGE}.{name}")
+    sys.modules[name] = sys.modules[new_name]
 
 
 def _real_spec(name: str) -> "ModuleSpec | None":

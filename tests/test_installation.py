@@ -20,6 +20,7 @@ pytestmark = pytest.mark.slow
 EXAMPLE = re.search(r"```python\n(.*?)```", (ROOT / "README.md").read_text(), re.DOTALL)[1]
 SHAPES = ("{}.py", "{}/__init__.py", "{}/own/mine.py")
 OWN_FILES = [SHAPES[place % 3].format(name) for place, name in enumerate(LAYERS)]
+OUTSIDE_PACKAGES = re.compile(r"[^/]+\.(dist-info/|data/data/\w+\.pyc$)")
 OLD_IS_NEW = """
 from protocols.itch50_messages import AddOrder
 import cluster.client, replicated_exchange.protocols.itch50_messages as new
@@ -78,7 +79,7 @@ def installed(folder, way):
         run(folder, *pip, "wheel", "--no-deps", source, CC="false")
         what = [*folder.glob("*.whl")]
         with zipfile.ZipFile(*what) as wheel:
-            names = [name for name in wheel.namelist() if ".dist-info/" not in name]
+            names = [name for name in wheel.namelist() if not OUTSIDE_PACKAGES.match(name)]
         assert {Path(name).parts[0] for name in names} == {
             "replicated_exchange",
             "replicated_exchange.pth",
@@ -129,6 +130,27 @@ def test_a_project_keeps_its_modules_under_all_ten_names(tmp_path, way):
         run(project, exchange, "market", "halt", "AAPL")
     finally:
         run(project, exchange, "down")
+
+
+def test_old_names_work_after_an_installation_into_a_folder(tmp_path):
+    source, libs = copy_of_the_source(tmp_path / "source", has_links=False), tmp_path / "libs"
+    install = "install", "--no-deps", "--no-compile", "--target", libs, source
+    run(tmp_path, sys.executable, "-m", "pip", *install, CC="false")
+    path = os.pathsep.join([str(libs), str(tmp_path / "later"), sysconfig.get_path("purelib")])
+
+    def python(*words):
+        """With -S, the installation of these tests does not serve the names."""
+        return run(tmp_path, sys.executable, "-S", *words, PYTHONPATH=path)
+
+    assert str(libs) in python("-c", f"{OLD_IS_NEW}print(new.__file__)")
+    for name in ("cluster", "exchange", "harness", "marketdata", "matching", "oms", "protocols"):
+        python("-c", f"import {name}, replicated_exchange as new; assert {name} is new.{name}")
+    assert "version" in python("-m", "exchange", "--version")
+
+    own = with_own_modules(libs, ["exchange.py", "harness/own/mine.py"])
+    own += with_own_modules(tmp_path / "later", ["oms.py", "matching/own/mine.py"])
+    python("-c", own + OLD_IS_NEW)
+    python("-c", OLD_IS_NEW + own)
 
 
 @pytest.mark.parametrize("shape", SHAPES)
