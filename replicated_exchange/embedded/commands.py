@@ -10,6 +10,7 @@ import types
 from collections.abc import Callable, Generator, Sequence
 from contextvars import ContextVar
 from functools import partial
+from itertools import takewhile
 from pathlib import Path
 from typing import Any, Final, NamedTuple, TextIO
 
@@ -107,9 +108,11 @@ def with_options(words: Sequence[str], config: Path, *, as_json: bool) -> list[s
     """Add --config and --json where the command has them, and the words do not."""
     command: click.Command | None = cli
     context = click.Context(cli)
-    for word in with_new_name(words):
+    for word in takewhile(lambda word: not word.startswith("-"), with_new_name(words)):
         if isinstance(command, click.Group):
             command = command.get_command(context, word)
+    if isinstance(command, click.Group):  # without a command, its default takes the options
+        command = command.get_command(context, getattr(command, "default_command", ""))
     known = {name for each in (command.params if command else ()) for name in each.opts}
     wanted = {} if "--dir" in words else {"--config": [str(config)]}
     if as_json:
