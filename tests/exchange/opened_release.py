@@ -8,11 +8,12 @@ import json
 import sqlite3
 from base64 import b32decode
 from collections import Counter
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Container
 from contextlib import AsyncExitStack, asynccontextmanager, closing
 from hashlib import sha256
 from pathlib import Path
 from typing import Any
+from unittest import mock
 
 from click.testing import CliRunner
 from release_lab import (
@@ -35,6 +36,7 @@ from replicated_exchange.cluster.replica import Replica
 from replicated_exchange.cluster.server.http_library import aiohttp, web
 from replicated_exchange.cluster.storage.disk import RealDisk
 from replicated_exchange.cluster.storage.replay import recover
+from replicated_exchange.embedded.host import Host
 from replicated_exchange.exchange.cli import cli
 from replicated_exchange.exchange.http_client import get_json
 from replicated_exchange.exchange.service.replicated import ExchangeService
@@ -82,6 +84,23 @@ class OpenedRelease:
 
         await wait_for(are_active, f"all nodes follow rules {rules}", 20, 0.2)
         assert (await self.exchange.verb("hash"))["equal"]
+
+    async def check_answers_and_records(self, rules: int, growing: Container[str] = ()) -> None:
+        """For the releases from 0.4 on, which list events and tables by partition."""
+        await self.check_verbs(self.expected["verbs"])
+        for partition, events in enumerate(self.expected["events"]):
+            await self.check_events(events, f"--partition={partition}")
+        await self.check_pages()
+        for file, tables in self.expected["sql"].items():
+            self.check_tables(tables, file, growing)
+        await self.check_rules(rules)
+
+    async def check_payments(self) -> None:
+        """A reference that the release has booked moves no cash again."""
+        accounts = await self.exchange.verb("accounts", "list")
+        for payment in self.expected["payments"]:
+            await self.exchange.verb(*payment.split())
+        assert await self.exchange.verb("accounts", "list") == accounts
 
     async def check_verbs(self, answers: dict[str, Any]) -> None:
         """Accounts, orders, fees, indices, clearing, alerts, KYC, the archive and operators."""
@@ -140,14 +159,17 @@ class OpenedRelease:
         with closing(sqlite3.connect(f"file:{path}?mode=ro", uri=True)) as store:
             return [*map(list, store.execute(f"SELECT {', '.join(columns)} FROM {table}"))]
 
-    def check_tables(self, tables: dict[str, Any], file: str = STORE) -> None:
+    def check_tables(
+        self, tables: dict[str, Any], file: str = STORE, growing: Container[str] = ()
+    ) -> None:
         """The store and the ledger. The lost sessions may have been closed since, and new kinds of
-        events have codes."""
+        events have codes. The `growing` tables may have further rows, too."""
         for table, stored in tables.items():
             found = Counter(map(repr, self.rows_of(table, stored["columns"], file)))
             expected = Counter(map(repr, stored["rows"]))
             assert not expected - found, f"{table} has lost rows"
-            assert table in ("logons", "codes") or not found - expected, f"{table} has gained rows"
+            may_grow = table in ("logons", "codes") or table in growing
+            assert may_grow or not found - expected, f"{table} has gained rows"
 
     async def check_second_factor(self, used_codes: int) -> None:
         """A password alone and a used recovery code fail. The app and another code pass."""
@@ -179,7 +201,7 @@ class OpenedRelease:
             logon = await member.log_on()
             stack.callback(member.close)
             waiting = int(name == "CLIENT4")  # its order has traded while it was disconnected
-            assert (logon["35"], int(logon["34"])) == ("A", session["next_out"] + waiting), name
+            assert (logon["35"], int(logon["34"])) == ("A", session["next_out"] + waiting), logon
             messages = await member.sent_again(int(logon["34"]) - 1)
             if waiting:
                 fill = messages.pop(str(session["next_out"]))
@@ -199,9 +221,16 @@ class OpenedRelease:
 
 @asynccontextmanager
 async def running(
-    kind: type[OpenedRelease], folder: Path, expected: Any, *, is_restored: bool = False
+    kind: type[OpenedRelease],
+    folder: Path,
+    expected: Any,
+    *,
+    is_restored: bool = False,
+    later_ns: int = LATER_NS,
+    is_rebooted: bool = False,
 ) -> AsyncIterator[Any]:
-    """Start the exchange in the working directory. Webhooks and mail go to ports of this test."""
+    """Start the exchange in the working directory. Webhooks and mail go to ports of this test.
+    Unless it `is_rebooted`, the machine is the one on which the processes were killed."""
 
     async def receive(request: web.Request) -> web.Response:
         opened.webhooks.append((request.headers, await request.read()))
@@ -221,8 +250,12 @@ async def running(
                 change = "UPDATE destinations SET address = replace(address, ?, ?)"
                 db.execute(change, (WEBHOOK_HOST, host))
 
+        if (mark := folder / "data/gateway-fix/unsynced").exists() and not is_rebooted:
+            _, boot_id = mark.read_text().splitlines()
+            stack.enter_context(mock.patch.object(Host, "boot_id", return_value=boot_id))
+
         killed_at_ns = expected["replay"]["data/node-1"]["time_ns"]
-        exchange = ExchangeAtDate(on_free_ports(file), killed_at_ns + LATER_NS)
+        exchange = ExchangeAtDate(on_free_ports(file), killed_at_ns + later_ns)
         http = aiohttp.ClientSession(cookie_jar=aiohttp.DummyCookieJar())
         opened = kind(exchange, await stack.enter_async_context(http), expected)
         if is_restored:

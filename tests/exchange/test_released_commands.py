@@ -43,13 +43,15 @@ def problems_of(command, released):
     )
 
 
-@pytest.mark.parametrize("commit", ["21407493", "65b2a1e1"])
+@pytest.mark.parametrize("commit", ["21407493", "65b2a1e1", "1652e47a"])
 def test_every_command_and_option_still_parses(commit):
     commands, found = all_commands(), []
     recorded = json.loads(RECORD.with_name(f"{commit}-commands.json").read_text())["commands"]
     for name, released in recorded:
         words = ["kill", "leader"] if name == "kill" else name.split()  # the group had no option
         command = commands[" ".join(with_new_name(words))]
+        if getattr(command, "default_command", "") and released:  # it takes the group's options
+            command = command.commands[command.default_command]
         found += [f"{name}: {each}" for each in problems_of(command, released)]
     assert len(recorded) > 250
     assert found == []

@@ -1,8 +1,8 @@
-"""The data folders and the backups of release 65b2a1e1 open whole, and trading continues.
+"""The data folders and the backups of the releases 0.4 and 0.5 open, and trading continues.
 
 `day1` is of an exchange with spares that was killed on its third trading day, and `partitions` of
-one with two partitions. ABOUT.txt in the archive describes expected.json, which holds the release's
-last answers.
+one with two partitions. Both releases have played the same days. The text file in each archive
+describes expected.json, which holds the release's last answers.
 
 A correction that changes a value must be listed in `expected`, with its reason.
 """
@@ -37,14 +37,19 @@ from replicated_exchange.harness.software_passkey import SoftwarePasskey
 from replicated_exchange.oms.version import RULES_VERSION
 from replicated_exchange.posttrade.surveillance.writer import AlertWriter
 
-RULES = 6
+RULES = {"65b2a1e1": 6, "1652e47a": 7}
 BOTH_FOLDERS = pytest.mark.parametrize("name", ["day1", "partitions"])
 
 
+@pytest.fixture(params=RULES)
+def commit(request: pytest.FixtureRequest) -> str:
+    return request.param
+
+
 @pytest.fixture
-def expected(name: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Any:
+def expected(commit: str, name: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Any:
     """The answers for the folder with this name, which becomes the working directory."""
-    unpacked("65b2a1e1-killed", tmp_path)
+    unpacked(f"{commit}-killed", tmp_path)
     monkeypatch.chdir(tmp_path / name)
     answers = json.loads(Path("expected.json").read_text())
     # The verb shows the path from exchange.toml, which these tests name by its absolute path.
@@ -54,15 +59,6 @@ def expected(name: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Any:
 
 
 class Opened(OpenedRelease):
-    async def check_answers_and_records(self) -> None:
-        await self.check_verbs(self.expected["verbs"])
-        for partition, events in enumerate(self.expected["events"]):
-            await self.check_events(events, f"--partition={partition}")
-        await self.check_pages()
-        for file, tables in self.expected["sql"].items():
-            self.check_tables(tables, file)
-        await self.check_rules(RULES)
-
     async def check_ouch_messages(self) -> None:
         expected, messages = self.expected["ouch"]["messages"], []
         client = OuchClient(self.config.addresses.ouch, "OUCH5", lambda _, m: messages.append(m))
@@ -70,13 +66,6 @@ class Opened(OpenedRelease):
         await wait_for(lambda: len(messages) >= len(expected), "the day is sent again", 20)
         await client.stop()
         assert [message.hex() for message in messages] == expected
-
-    async def check_payments(self) -> None:
-        """A reference that the release has booked moves no cash again."""
-        accounts = await self.exchange.verb("accounts", "list")
-        for payment in self.expected["payments"]:
-            await self.exchange.verb(*payment.split())
-        assert await self.exchange.verb("accounts", "list") == accounts
 
     async def check_customers(self) -> None:
         """A password, a passkey and a mailed link hold, and an erased customer stays erased."""
@@ -145,11 +134,11 @@ def test_surveillance_continues_from_its_newest_checkpoint(expected: Any, caplog
 @AT_ANY_DATE
 @pytest.mark.parametrize("name", ["day1"])
 async def test_the_folder_with_spares_opens_whole_and_trades_after_the_upgrade(
-    expected: Any,
+    commit: str, expected: Any
 ) -> None:
     shutil.rmtree("data/history/files/2025-06-03")  # this program writes them again
     async with running(Opened, Path.cwd(), expected) as opened, AsyncExitStack() as stack:
-        await opened.check_answers_and_records()
+        await opened.check_answers_and_records(RULES[commit])
         await opened.check_feed()
         await opened.check_history()
         await opened.check_ouch_messages()
@@ -169,9 +158,11 @@ async def test_the_folder_with_spares_opens_whole_and_trades_after_the_upgrade(
 
 @AT_ANY_DATE
 @pytest.mark.parametrize("name", ["partitions"])
-async def test_the_partitions_open_whole_and_trade_after_the_upgrade(expected: Any) -> None:
+async def test_the_partitions_open_whole_and_trade_after_the_upgrade(
+    commit: str, expected: Any
+) -> None:
     async with running(Opened, Path.cwd(), expected) as opened, AsyncExitStack() as stack:
-        await opened.check_answers_and_records()
+        await opened.check_answers_and_records(RULES[commit])
         members = await opened.continue_fix_sessions(stack)
         await opened.finish_the_upgrade()
         assert (await members["CLIENT1"].enter("later", "AAPL", 5, 1, "99.00"))["150"] == "0"
