@@ -62,7 +62,8 @@ PUBLIC = {
     "cluster.tls": "client_context",
 }
 RETURNED = {
-    "replicated_exchange.backtest.result": "Holding Curves",
+    "replicated_exchange.backtest.result": "Holding Curves Performance",
+    "replicated_exchange.bars.series": "Series",
     "replicated_exchange.clients.orders": "Update",
     "replicated_exchange.clients.values": """
         Fill Position Portfolio Instrument Quote Level Book Trade Candle
@@ -70,7 +71,10 @@ RETURNED = {
     "replicated_exchange.embedded.exchange": "Credentials",
 }
 """Records that users get without importing them."""
-ONLY_MEMBERS = {"marketdata.depth:MarketDepth": {"apply", "book"}}
+ONLY_MEMBERS = {
+    "marketdata.depth:MarketDepth": {"()", "apply", "book"},
+    "replicated_exchange.bars.series:Series": {"__len__", "notes", "symbol"},
+}
 VALUE = "value"
 """The description of a constant, an attribute or a property."""
 _PROTOCOLS = re.compile("__(a?enter|a?exit|a?iter|len|getitem|contains|call)__")
@@ -179,6 +183,6 @@ if __name__ == "__main__":
     for path in json.loads(Path(sys.argv[1]).read_text()) if sys.argv[1:] else public_names():
         description = described(resolve_name(path))
         if path in ONLY_MEMBERS:
-            description = {name: description[name] for name in sorted({"()", *ONLY_MEMBERS[path]})}
+            description = {name: description[name] for name in sorted(ONLY_MEMBERS[path])}
         lines.append(f'"{path}": {json.dumps(description)}')
     print("{", ",\n".join(sorted(lines)), "}", sep="\n")

@@ -14,6 +14,7 @@ import public_names
 import pytest
 from public_names import PUBLIC, VALUE, breaks, described
 
+from replicated_exchange.backtest.result import Curves
 from replicated_exchange.cluster import codec
 from replicated_exchange.cluster.client import ClusterClient
 from replicated_exchange.cluster.settings import Address
@@ -86,6 +87,19 @@ def test_a_result_takes_the_keywords_of_0_3_and_the_places_of_0_4():
     assert result(**values) == result(*range(4), 0.0, 0.0, *range(4, 12))
     with pytest.raises(TypeError, match="lacks fills, curves"):
         result(*values.values())  # the places of 0.3 would give the fees to realized_profit
+
+
+def test_curves_have_the_places_of_0_4_and_the_keys_of_0_5():
+    columns = {"times": [1.0], "profits": [2.0], "symbol": "A", "prices": [3.0], "positions": [4]}
+    curves = Curves(**columns, equities=[5.0])
+    assert [curves[place] for place in range(5)] == [*columns.values()]
+    assert (curves[-1], curves[:2]) == ([4], ([1.0], [2.0]))
+    assert curves == columns | {"equities": [5.0]}
+    assert (curves["times"], [*curves]) == ([1.0], [*columns, "equities"])
+    with pytest.raises(IndexError):
+        curves[5]
+    with pytest.raises(KeyError):
+        curves["time"]
 
 
 def test_instances_have_their_attributes():

@@ -45,7 +45,9 @@ class Holding(NamedTuple):
 class Curves(dict[str, Any]):
     """The columns of a table with a row for each second or bar, also as attributes. `prices` and
     `positions` are those of the instrument `symbol`, in which the strategy has traded most. Only a
-    backtest on bars has the last two."""
+    backtest on bars has the last two.
+
+    An index or a slice selects from the first five, which were a tuple in release 0.4."""
 
     times: Sequence[Moment]
     profits: Sequence[float]
@@ -66,6 +68,11 @@ class Curves(dict[str, Any]):
     ) -> None:
         super().__init__(times=times, profits=profits, symbol=symbol, prices=prices)
         self.update(positions=positions, **more)
+
+    def __getitem__(self, key: str | int | slice) -> Any:
+        if isinstance(key, str):
+            return super().__getitem__(key)
+        return (self.times, self.profits, self.symbol, self.prices, self.positions)[key]
 
     def __getattr__(self, name: str) -> Any:
         if name not in self:
