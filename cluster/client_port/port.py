@@ -569,8 +569,6 @@ class ClientConnection(TcpConnection):
                 return self._past_events(owners, from_event_seq, needs_all)
             case (_, "node", ("resent", int(count))) if self.welcomed:
                 return self._host.commands_resent(count)
-            case (_, "node", (str(question), *sessions)) if question == UNGRANTED_QUERY:
-                return self._ungranted(sessions)
             case (_, "site", question):
                 return self._ask_site(question)
             case (_, "notes", question):
