@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections import Counter, deque
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Any, Final, NamedTuple
+from typing import Any, Final, Literal, NamedTuple
 
 from replicated_exchange.cluster.machine.timings import percentile_us
 
@@ -35,6 +35,14 @@ class Measurement(NamedTuple):
     """Values at the end. A step keeps the highest."""
     is_estimate: bool = False
     """The counts are extrapolated from a part of the events."""
+
+
+class Mark(NamedTuple):
+    """An occurrence that explains a change in the figures."""
+
+    time_s: float
+    kind: Literal["leader", "restart"]
+    text: str
 
 
 @dataclass(slots=True)
@@ -76,7 +84,7 @@ class History:
 
     def __init__(self) -> None:
         self._steps: dict[str, dict[int, _Step]] = {name: {} for name in RANGES}
-        self._marks: deque[tuple[float, str]] = deque(maxlen=MARKS_KEPT)
+        self._marks: deque[Mark] = deque(maxlen=MARKS_KEPT)
         self._now_s = 0.0
 
     def add(self, measured: Measurement) -> None:
@@ -93,9 +101,9 @@ class History:
                 if seconds > 0:
                     steps.setdefault(number, _Step()).add(measured, seconds, number == middle)
 
-    def mark(self, time_s: float, text: str) -> None:
-        """Note an occurrence that explains a change in the figures."""
-        self._marks.append((time_s, text))
+    def mark(self, mark: Mark) -> None:
+        """Note an occurrence."""
+        self._marks.append(mark)
 
     def read(self, range_name: str, names: Sequence[str]) -> dict[str, Any]:
         """These figures, each as lists with an entry for each step.
@@ -124,6 +132,8 @@ class History:
             "figures": figures,
             "isEstimate": [step.is_estimate for step in steps],
             "marks": [
-                {"timeS": at_s, "text": text} for at_s, text in self._marks if at_s > start_s
+                {"timeS": each.time_s, "kind": each.kind, "text": each.text}
+                for each in self._marks
+                if each.time_s > start_s
             ],
         }

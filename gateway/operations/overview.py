@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
-from contextlib import AbstractAsyncContextManager
+from contextlib import AbstractAsyncContextManager, suppress
 from datetime import UTC, datetime
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
@@ -28,6 +28,7 @@ from replicated_exchange.cluster.tools.topology import problems as member_proble
 from replicated_exchange.gateway.dates import Dates
 from replicated_exchange.gateway.http.errors import ApiError, Code
 from replicated_exchange.gateway.operations.audiences import audiences_of, proposals_for
+from replicated_exchange.gateway.operations.consensus import ConsensusView
 from replicated_exchange.gateway.operations.described import described, outcome_text
 from replicated_exchange.gateway.operations.health import (
     count_instruments,
@@ -60,7 +61,7 @@ _CLOSE_ENTRIES: Final = 100
 """A follower that is so few log entries behind is as good as the leader."""
 _AFTER_COMMAND_S: Final = 2.0
 _BYTES_MAX: Final = 32 << 20
-_PROBLEM_BYTES: Final = 500
+_PROBLEM_LENGTH: Final = 500
 _AUDIT_TEXTS: Final = ("time", "operator", "action", "summary", "details", "reason", "outcomeText")
 _PAUSE: Final = 10
 ROWS_SHOWN: Final = 200
@@ -129,6 +130,7 @@ class Overview:
         self._follower: int | None = None
         self._leader_until_s = 0.0
         self._nodes = _Part(1.0, self._ask_nodes)
+        self._consensus = _Part(0.4, ConsensusView(cluster, node_ids).read)
         self._market = _Part(1.0, lambda: catalog.MARKET.ask(self._ask), is_long=True)
         names = InstrumentNames(lambda question: self._ask(*question), company_names or {})
         self._names = _Part(2.0, names.read)
@@ -217,6 +219,11 @@ class Overview:
     async def node(self, node_id: int) -> dict[str, Any] | None:
         """The whole status of a node; None if it does not answer."""
         found: dict[str, Any] | None = (await self._nodes.read() or {}).get(node_id)
+        return found
+
+    async def consensus(self) -> dict[str, Any]:
+        """The logs of the nodes, and the recent elections."""
+        found: dict[str, Any] = await self._consensus.read()
         return found
 
     async def connections(self, session: str) -> list[dict[str, Any]]:
@@ -368,8 +375,10 @@ class Overview:
     async def _ask_problem(self, address: Address) -> str:
         """Why a process is not ready; "" if it is."""
         async with self._request(address, "/readyz") as response:
-            text = (await response.content.read(_PROBLEM_BYTES)).decode(errors="replace")
-            return "" if response.status == 200 else text.strip() or f"status {response.status}"
+            if response.status == 200:
+                return ""
+            body = await response.content.read(_BYTES_MAX)
+            return reason_in(body) or f"status {response.status}"
 
     async def _ask_accounts(self) -> list[answers.AccountRow]:
         found: list[answers.AccountRow] = []
@@ -436,6 +445,17 @@ def _with_words(rows: list[dict[str, Any]], text: str, keys: Sequence[str]) -> l
         return rows
     texts = ((row, " ".join(str(row[key] or "") for key in keys).upper()) for row in rows)
     return [row for row, whole in texts if all(word in whole for word in words)]
+
+
+def reason_in(body: bytes) -> str:
+    """The answer of /readyz as a part of a sentence. Market data answers with JSON, and the
+    post-trade process with a line for each of its parts."""
+    text = body.decode(errors="replace")
+    with suppress(msgspec.DecodeError):
+        if isinstance(found := msgspec.json.decode(text), dict):
+            text = str(found.get("reason") or found.get("detail") or "")
+    lines = (line.strip().removesuffix(".") for line in text.splitlines())
+    return "; ".join(filter(None, lines))[:_PROBLEM_LENGTH]
 
 
 def _process(process: Watched, problem: str | None) -> dict[str, Any]:

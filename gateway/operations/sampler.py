@@ -17,7 +17,7 @@ from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.reader import Position
 from replicated_exchange.cluster.ticks import until_tick_s
 from replicated_exchange.gateway.operations.health import leader_of
-from replicated_exchange.gateway.operations.history import SAMPLE_S, History, Measurement
+from replicated_exchange.gateway.operations.history import SAMPLE_S, History, Mark, Measurement
 from replicated_exchange.gateway.records.log_search import Readers
 from replicated_exchange.gateway.web.page.status import Questions
 from replicated_exchange.native.events import NumberedEvents
@@ -156,12 +156,13 @@ class Sampler:
         for node_id, status in now.nodes.items():
             started_s = now.time_s - status["uptime_s"]
             if started_s - self._started_s.get(node_id, started_s) > SAMPLE_S + _NODE_TIMEOUT_S:
-                self.history.mark(started_s, f"Node {node_id} has restarted")
+                self.history.mark(Mark(started_s, "restart", f"Node {node_id} has restarted"))
             self._started_s[node_id] = started_s
         if (leading := leader_of(now.nodes)) is not None:
             leader = leading["node_id"], leading["term"]
             if self._leader not in (None, leader):
-                self.history.mark(now.time_s, f"Node {leader[0]} leads in term {leader[1]}")
+                text = f"Node {leading['node_id']} leads in term {leading['term']}"
+                self.history.mark(Mark(now.time_s, "leader", text))
             self._leader = leader
 
     async def _ask(self, node_id: int) -> dict[str, Any] | None:

@@ -356,6 +356,14 @@ class OperationsSite:
                 Access.VIEWER,
                 query=PartitionQuery,
             ),
+            Route(
+                "GET",
+                "/v1/consensus",
+                self._show_consensus,
+                "Show the logs of the nodes, and the recent elections",
+                Access.VIEWER,
+                query=PartitionQuery,
+            ),
             *self._routes_of_views(),
             *Signups(at_home, actions, self._signup).routes(),
         ]
@@ -426,6 +434,9 @@ class OperationsSite:
         if status is None:
             raise ApiError(Code.EXCHANGE_AWAY, f"node {node_id} does not answer: see its log")
         return status
+
+    async def _show_consensus(self, call: Call) -> dict[str, Any]:
+        return await self._sources[partition_in(call, len(self._sources))].overview.consensus()
 
     async def _show_names(self, _: Call) -> dict[str, list[str]]:
         return await self._overview.names()

@@ -9,6 +9,7 @@ import { adjust } from "./state.js";
 
 const RANGES = { "5m": { name: "5 min", tickS: 60 }, "1h": { name: "1 hour", tickS: 900 }, "24h": { name: "24 hours", tickS: 21_600 } };
 const [HEIGHT, TOP, BOTTOM, LEFT, RIGHT] = [132, 8, 20, 52, 10];
+const FLAG = "l-3.5 -6h7l-3.5 6";
 const WHOLLY_MEASURED = 0.9;
 const RECENT_S = 10;
 const MIB = 2 ** 20;
@@ -76,7 +77,7 @@ export function Charts({ charts, history, place }) {
   return html`<div class="view">
     <div class="heading ranges whole">
       <h2>Over time${place.query.partition && ` in partition ${place.query.partition}`}</h2>
-      <p class="key"><span><i class="gap"></i>not measured</span><span><i class="occurrence"></i>new leader or restart</span>
+      <p class="key"><span><i class="gap"></i>not measured</span><span><i class="occurrence leader"></i>new leader</span><span><i class="occurrence restart"></i>restart of a node</span>
         ${history.value && html`<span>${zoneText()}, in steps of ${stepText(history.value.stepS)}</span>`}</p>
       <div class="choices" role="group" aria-label="Period">
         ${Object.entries(RANGES).map(([key, { name }]) => html`
@@ -191,7 +192,7 @@ function TimeChart({ chart, history, tickS, kind, pointedS, setPointedS }) {
             <path class="grid" d=${`M${LEFT} ${y(value)}H${x(steps)}`} /><text x=${LEFT - 6} y=${y(value)} dy="3" text-anchor="end">${value ? unit.text(value) : 0}</text>
           `)}
           ${ticks.map((timeS) => html`<text x=${x(placeOf(timeS))} y=${HEIGHT - 5} text-anchor="middle">${timeText(timeS * 1000).slice(0, 5)}</text>`)}
-          ${marks.map((/** @type {any} */ each) => html`<path class="occurrence" d=${`M${x(Math.min(steps, placeOf(each.timeS)))} ${TOP}V${y(0)}`} />`)}
+          ${marks.map((/** @type {any} */ each) => html`<path class=${`occurrence ${each.kind}`} d=${`M${x(Math.min(steps, placeOf(each.timeS)))} ${y(0)}V${TOP}${each.kind === "leader" ? FLAG : ""}`} />`)}
           ${lines.map((line, number) => html`<path class=${`line of-${number}`} d=${path(line.values)} />`).reverse()}
           ${pointedS !== null && html`<path class="pointer" d=${`M${x(at + 0.5)} ${TOP}V${y(0)}`} />`}
         `}</svg>

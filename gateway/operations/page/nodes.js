@@ -6,6 +6,7 @@ import { durationText } from "../../web/page/status.js";
 import { Table } from "../../web/page/table.js";
 import { addressOf, queryText } from "./address.js";
 import { Charts, bytesText, useHistory } from "./charts.js";
+import { Consensus } from "./consensus.js";
 import { Facts, Figures, Heading, POLL_MS, Panel, Trouble, inPartition, useAnswer } from "./parts.js";
 
 const CLOCK_WARN_MS = 50;
@@ -29,6 +30,7 @@ export function Nodes({ overview, place }) {
         ${partition !== undefined && html`<div class="heading whole"><h2>Partition ${partition}</h2></div>`}
         <${Figures} figures=${memberFigures({ nodes, topology })} />
         <${Panel} title="Nodes" kind="whole"><${NodeTable} nodes=${nodes} /><//>
+        <${Consensus} key=${partition} partition=${partition} />
         <${Sites} topology=${topology} />
         <${Observers} topology=${topology} partition=${partition} />
       `;

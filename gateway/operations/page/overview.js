@@ -41,7 +41,7 @@ export function Overview({ overview, problem, mayAct, place }) {
     <${Panel} title="Nodes"><${NodeTable} nodes=${overview.nodes} /><//>
     <${Processes} processes=${overview.processes} gateways=${overview.gateways} parts=${overview.postTrade} />
     <${Panel} title="Latency by stage" kind="third" foot=${overview.partitions && "Each stage in the partition where it is slowest."}><${Latency} stages=${overview.latency} /><//>
-    <${Panel} title="Failovers" kind="third"><${TimeLine} failovers=${overview.failovers} now=${Date.parse(overview.timestamp)} /><//>
+    <${Panel} title="Failovers" kind="third" tools=${html`<a href=${addressOf("nodes")}>Causes and pauses</a>`}><${TimeLine} failovers=${overview.failovers} now=${Date.parse(overview.timestamp)} /><//>
     <${Feed} feed=${overview.feed} />
     <${Panel} title="What operators did" kind="whole wrapping" tools=${html`<a href=${addressOf("audit")}>Search the audit trail</a>`}>
       <${AuditTable} rows=${overview.audit?.slice(0, RECENT_ACTIONS)} />

@@ -58,7 +58,7 @@ QUERIES = {
     "/v1/trading-status": ["?symbol=AAPL"],
     "/v1/compliance/alerts": ["?status=all"],
 }
-MEASUREMENTS = re.compile(r"/metrics|/v1/(history|nodes/1|status|time)|/v2/clock")
+MEASUREMENTS = re.compile(r"/metrics|/v1/(history|consensus|nodes/1|status|time)|/v2/clock")
 """These routes, and these keys of others, change with the time and with each log entry."""
 MOVING = re.compile(r"timestamp|nodes|latency|feed|postTrade|topology|(?i:.*(seq|time).*)|.*_ns")
 SOCKETS = r"stream|^/v2/(iex|sip)"

@@ -8,8 +8,12 @@ from typing import Any
 import pytest
 from support.operations_lab import OperationsLab
 
+from replicated_exchange.cluster.tools.admin import state_hash
+from replicated_exchange.exchange.nodes import Nodes
 from replicated_exchange.gateway.http.errors import Code
+from replicated_exchange.gateway.operations.overview import reason_in
 from replicated_exchange.harness.local import wait_for
+from replicated_exchange.marketdata.live_books import LiveBooks
 from replicated_exchange.oms.commands import BustTrade, CommandKind, EndDay
 
 HALT = {"action": "halt", "symbol": "AAPL", "reason": "news"}
@@ -218,6 +222,7 @@ async def test_bad_input_is_answered_with_what_is_allowed(
         ("/v1/nodes/9", 404, "1, 2, 3"),
         ("/v1/history?node=9", 404, "1, 2, 3"),
         ("/v1/history?range=1y", 422, "1y"),
+        ("/v1/consensus?partition=1", 422, "only 0"),
     ],
 )
 async def test_a_bad_question_is_answered_with_its_cause(
@@ -249,6 +254,57 @@ async def test_the_death_of_a_leader_is_shown_and_actions_go_on(lab: OperationsL
     assert state["level"] != "ok"
     assert f"Node {old} does not answer" in [each["title"] for each in state["reasons"]]
     await exchange.restart(f"node-{old}")
+
+
+async def test_the_logs_and_the_elections_are_shown_while_a_node_is_down(lab: OperationsLab):
+    exchange = lab.web.exchange
+    await exchange.wait_until_whole()
+    old = await exchange.leader()
+    await exchange.kill(f"node-{old}")
+    new, term = await exchange.leader(), await exchange.term()
+    hashes = await Nodes(exchange.config).call(state_hash)
+    found = (await lab.ask("vera", "GET", "/v1/consensus")).body
+    nodes = {each["node"]: each for each in found["nodes"]}
+    assert nodes.pop(old) == {"node": old, "role": None}
+    assert nodes[new]["role"] == "leader"
+    for node_id, each in nodes.items():
+        assert (each["term"], each["leader"], each["votedFor"]) == (term, new, new)
+        assert each["stateHash"] == hashes[node_id][1]
+        assert each["stateHashIndex"] <= each["commitIndex"] <= each["entries"][-1]["index"]
+        sizes = [entry["bytes"] for entry in each["entries"] if entry["term"] == term]
+        assert [size > 0 for size in sizes[:2]] == [False, True]
+    election = found["elections"][0]
+    assert (election["oldLeader"], election["newLeader"], election["term"]) == (old, new, term)
+    assert election["cause"] == f"the connection to node {old} was closed"
+    assert 0 < election["pauseMs"] < 400
+    assert found["elections"][-1]["cause"] == "first start"
+    await exchange.start_only(f"node-{old}")
+
+
+@pytest.mark.parametrize(
+    ("body", "reason"),
+    [
+        (b'{"status": "not ready", "reason": "both lines are silent"}', "both lines are silent"),
+        (b'{"reason": "%s"}' % (b"x" * 900), "x" * 500),
+        (b'{"status": "not ready"}', ""),
+        (b"store: it is locked.\nledger: it waits\n", "store: it is locked; ledger: it waits"),
+        (b"503", "503"),
+        (b"{\xff", "{\ufffd"),
+    ],
+)
+def test_the_reason_why_a_process_is_not_ready_is_plain_text(body: bytes, reason: str) -> None:
+    assert reason_in(body) == reason
+
+
+async def test_market_data_that_is_not_ready_is_explained_in_a_sentence(lab, monkeypatch) -> None:
+    monkeypatch.setattr(LiveBooks, "not_ready", lambda self: "both lines are silent")
+
+    async def text() -> str | None:
+        reasons = (await lab.overview())["state"]["reasons"]
+        return next((each["text"] for each in reasons if "marketdata" in each["text"]), None)
+
+    found = await wait_for(text, "the page shows the reason", 10.0, poll_s=0.5)
+    assert found.endswith("): both lines are silent.")
 
 
 async def test_a_revoked_operator_is_out_at_once(lab: OperationsLab) -> None:

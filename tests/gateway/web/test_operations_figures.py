@@ -101,6 +101,7 @@ async def test_a_failover_leaves_a_gap_and_marks_and_a_restart_no_false_value():
     assert cluster.last(4, "commands.1", "rate") == [3, 3, None, 3]
     marks = cluster.sampler.history.read("1h", [])["marks"]
     assert [each["text"] for each in marks] == ["Node 1 has restarted", "Node 2 leads in term 2"]
+    assert [each["kind"] for each in marks] == ["restart", "leader"]
 
 
 @pytest.mark.parametrize("fault", ["unreadable", "paused", "numbers go back"])

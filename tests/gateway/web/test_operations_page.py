@@ -10,8 +10,10 @@ from zoneinfo import ZoneInfo
 
 import pytest
 from support.browser_lab import change_password, expect, log_in, moving_market, opened, overflowing
+from support.drop_copy_reader import order as fix_order
 from support.operations_lab import OperationsLab
 
+from replicated_exchange.clients.fix_client import FixClient
 from replicated_exchange.harness.local import wait_for
 
 pytestmark = pytest.mark.embedded(start=None)
@@ -340,3 +342,38 @@ async def test_the_second_operator_reads_all_of_a_change_before_the_approval(
         assert await overflowing(page) == []
         await page.set_viewport_size({"width": 390, "height": 844})
         assert await overflowing(page) == []
+
+
+async def test_the_logs_and_the_elections_follow_a_leader_that_is_cut_off(lab: OperationsLab):
+    exchange = lab.web.exchange
+    old, term = await exchange.leader(), await exchange.term()
+    name = f"node-{old}"
+
+    def delay_s(sender: Any, receiver: Any) -> float:
+        return 1e6 if sender and sender.name == name and receiver.name.startswith("node") else 0.0
+
+    client = FixClient(exchange.config.fix_address("CLIENT7"), "CLIENT7", lambda *_: None)
+    async with opened(f"{lab.url}/#/nodes") as page:
+        await log_in(page, "vera", lab.passwords["vera"])
+        logs = page.get_by_role("region", name="Replicated log")
+        column = logs.locator(f"tbody td:nth-of-type({old})")
+        await expect(column.first).to_have_text("leader")
+        await client.start()
+        exchange.loop.delay_delivery(delay_s)
+        try:
+            client.send("D", fix_order("in-vain", 1))
+            await expect(column.locator(".entry.open").first).to_contain_text("not committed")
+            await expect(column.locator(".entry.open").first).to_contain_text(f"term {term}")
+            newest = page.get_by_role("region", name="Elections").get_by_role("row").nth(1)
+            await expect(newest).to_contain_text(f"node {old} was silent for")
+            await expect(newest.get_by_role("cell").nth(5)).to_have_text(re.compile(r"\d+ ms"))
+            await exchange.kill(name)
+        finally:
+            exchange.loop.delay_delivery(None)
+            await client.stop()
+        await expect(column.first).to_have_text("no answer")
+        await exchange.start_only(name)
+        hashes = await exchange.state_hashes()
+        await expect(logs.locator("td code")).to_have_text([hashes[old][1][:12]] * 3)
+        await show(page, "Overview")
+        await expect(page.locator(".plot .occurrence.leader").first).to_be_attached()
