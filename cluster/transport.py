@@ -14,7 +14,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping
 from typing import Any, Final
 
 from replicated_exchange import native
@@ -73,6 +73,8 @@ _UNKNOWN_CONNECTIONS_MAX: Final = 64
 _PING: Final = frame({"type": "ping"})
 _PING_BODY: Final = _PING[4:]
 _WELCOME: Final = {"type": "welcome"}
+IGNORE_S_MAX: Final = 60
+"""A drill that has crashed cannot leave nodes cut off for longer."""
 
 logger = system.logger(__name__)
 _of_strangers = LimitedLog(logger)
@@ -122,6 +124,8 @@ class PeerNetwork:
         self._warnings = PeerWarnings()
         self._tasks = Tasks()
         self._dialling: set[int] = set()
+        self._ignored: Collection[int] = ()
+        self._ignored_until: asyncio.TimerHandle | None = None
         self._last_sent: tuple[object, bytes] = None, b""
         """A message and its frame: an entry goes to every follower."""
 
@@ -150,6 +154,8 @@ class PeerNetwork:
     async def close(self) -> None:
         """Cut every connection."""
         await self._tasks.close()
+        if self._ignored_until is not None:
+            self._ignored_until.cancel()
         self.listener.close()
         for link in [*self._links.values(), *self._unknown, *self._dialled.values()]:
             link.abort()
@@ -185,6 +191,30 @@ class PeerNetwork:
         if message is not self._last_sent[0]:
             self._last_sent = message, frame(message)
         link.transport.write(self._last_sent[1])
+
+    def ignore(self, peer_ids: Collection[int], seconds: int) -> None:
+        """Read nothing from these peers for a time, as if the network had lost their packets. They
+        still get this node's messages. Each call ends the previous one."""
+        if self._ignored_until is not None:
+            self._ignored_until.cancel()
+        if peer_ids:
+            names = ", ".join(map(str, peer_ids))
+            logger.warning("drill: this node ignores nodes %s for up to %d s", names, seconds)
+            self._ignored_until = asyncio.get_running_loop().call_later(seconds, self.ignore, (), 0)
+        elif self._ignored:
+            logger.info("drill: this node hears all nodes again")
+        for peer_id, link in self._links.items():
+            if link.transport is None or link.transport.is_closing():
+                continue
+            if peer_id in peer_ids:
+                link.transport.pause_reading()
+            elif peer_id in self._ignored:
+                link.transport.resume_reading()
+        self._ignored = peer_ids
+
+    def ignores(self, peer_id: int) -> bool:
+        """Whether `ignore` applies to a peer now."""
+        return peer_id in self._ignored
 
     def _accept(self, names: Names | None) -> _Link:
         """The protocol of a connection that a peer made. Raises PeerRefused."""
@@ -478,7 +508,7 @@ class _Link(PeerLink):
             self.lost_by = PeerRefused(str(stranger))
             self.transport.close()
             return
-        if epoch == _PROBE:
+        if epoch == _PROBE or self._network.ignores(peer_id):
             self.transport.close()
             return
         if self.dials is None:
@@ -500,6 +530,9 @@ class _Link(PeerLink):
         self.abort()
 
     def _settle(self, peer_id: int) -> None:
+        if self._network.ignores(peer_id):  # the drill has started during the introduction
+            self.abort()
+            return
         self.peer_id = peer_id
         self.settled.set()
         self._reader.allow(MAX_PEER_FRAME_BYTES)

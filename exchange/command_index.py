@@ -166,6 +166,7 @@ _SYNONYMS: Final = {
     "shell repl prompt": ("console",),
     "unblock": ("risk reinstate",),
     "web ui page": ("run gateway web", "run operations"),
+    "failover chaos jepsen": ("cluster drill", "cluster elections"),
     "kill": ("cluster kill-leader", "risk kill-switch", "down"),
     "ls": ("instruments list", "accounts list", "users list"),
 }

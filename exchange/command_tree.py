@@ -24,7 +24,10 @@ if TYPE_CHECKING:
     from click.shell_completion import CompletionItem
 
 _OF_HIGHER_LAYERS: Final = (
-    *(f"replicated_exchange.harness.commands.{name}" for name in ("demo", "bench", "simulate")),
+    *(
+        f"replicated_exchange.harness.commands.{name}"
+        for name in ("demo", "drill", "bench", "simulate")
+    ),
     *(
         f"replicated_exchange.commands.{name}"
         for name in ("play", "backtest", "strategy", "traders")

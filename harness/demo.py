@@ -14,10 +14,14 @@ from pathlib import Path
 from typing import Any
 
 from replicated_exchange.exchange.output import print_table, program, say
+from replicated_exchange.harness.drill.control import LocalControl
+from replicated_exchange.harness.drill.faults import Faults
+from replicated_exchange.harness.drill.observer import ClusterObserver
 from replicated_exchange.harness.drill.story import Drill
 from replicated_exchange.harness.local import (
     WITH_POST_TRADE,
     WITH_WEB,
+    LocalExchangeError,
     new_local_exchange,
     wait_for,
 )
@@ -38,7 +42,6 @@ PAST_S = 3 * 3_600
 ORDERS_WANTED = 2_400
 BEFORE_FAULT = 1_000
 LONGEST_TRADING_S = 40.0
-GAP_TIMEOUT_S = 10.0
 _PAGES = WITH_WEB | WITH_POST_TRADE | {"addresses.operations": '["127.0.0.1:8090"]'}
 OPERATOR = "operator"
 GUEST = "guest"
@@ -98,10 +101,6 @@ class Demo(Drill):
         )
         await self._orders_reach(BEFORE_FAULT)
         killed = await self._kill_leader()
-        await self._orders_reach((BEFORE_FAULT + ORDERS_WANTED) // 2)
-        await self.exchange.restart(f"node-{killed}")
-        await self.exchange.wait_until_caught_up(killed)
-        self.say(f"node {killed} is back and has caught up")
         await self._orders_reach(ORDERS_WANTED)
         await self.reconcile()
         self.say(f"{self.requests} requests sent, answered and reconciled")
@@ -160,24 +159,25 @@ class Demo(Drill):
         )
 
     async def _kill_leader(self) -> int:
-        """SIGKILL under load; measures the gap until a new order is acknowledged."""
-        leader = await self.exchange.leader()
-        name, orders, reports = f"node-{leader}", self._sent()["D"], self.reports
-        pid = self.exchange.pid(name)
-        fault_ns = self.fault(lambda: self.exchange.signal(name, signal.SIGKILL))
-        self.say(f"SIGKILL to node {leader} (pid {pid}) after {orders} orders")
-        gap_ms = await self.gap_after(fault_ns, GAP_TIMEOUT_S) / 1e6
-        new_leader = await self.exchange.leader()
-        self.say(
-            f"new orders are acknowledged {gap_ms:.1f} ms after the kill; node {new_leader} leads"
-        )
+        """Kill the leader under load and start it again, as `exchange cluster drill` does."""
+        config = self.exchange.config
+        observer = ClusterObserver(config)
+        async with observer.running():
+            await wait_for(observer.is_whole, "all nodes are level", LONGEST_TRADING_S)
+            self.say(f"SIGKILL to the leader after {self._sent()['D']} orders")
+            self.facts["reports_before_fault"] = self.reports
+            faults = Faults(observer, self.traders, asyncio.Event())
+            incident = await faults.cause("kill", LocalControl(config))
+        if incident.problem or incident.new is None:
+            raise LocalExchangeError(incident.sentence())
+        self.say(incident.sentence())
+        self.say(f"node {incident.old.node} is back and has caught up")
         self.facts |= {
-            "killed": leader,
-            "new_leader": new_leader,
-            "gap_ms": round(gap_ms, 1),
-            "reports_before_fault": reports,
+            "killed": incident.old.node,
+            "new_leader": incident.new.node,
+            "gap_ms": incident.pause_ms,
         }
-        return leader
+        return incident.old.node
 
     def finish(self) -> None:
         """Check the journals after the stop."""
@@ -234,7 +234,7 @@ def print_summary(facts: dict[str, Any]) -> None:
         ["trades", facts["trades"]],
         ["ITCH messages captured from multicast", facts["feed_messages"]],
         ["killed leader, new leader", f"node {facts['killed']}, node {facts['new_leader']}"],
-        ["gap: SIGKILL to first new acknowledgement", f"{facts['gap_ms']} ms"],
+        ["pause: the longest time without an answer", f"{facts['gap_ms']} ms"],
         *(
             [f"state of {node}", f"event_seq {mark[0]}, {mark[1][:16]}" if mark else "no answer"]
             for node, mark in facts["hashes"].items()

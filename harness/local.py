@@ -11,6 +11,7 @@ import signal
 import subprocess
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -200,19 +201,8 @@ class WatchedExchange:
         await self._led(lambda statuses: _follows_closely(statuses, node_id), what, timeout_s)
 
     async def wait_until_whole(self, timeout_s: float = 30.0) -> None:
-        """Return once one node leads and every node is connected to every voter, has its vote if
-        it is a voter, and follows closely (traffic may continue)."""
-        voters = self.config.voter_ids
-
-        def is_whole(statuses: Statuses) -> bool:
-            return all(
-                _follows_closely(statuses, node_id)
-                and len(statuses[node_id]["peers_connected"]) == len({*voters} - {node_id})
-                and (statuses[node_id]["may_vote"] or node_id not in voters)
-                for node_id in self.config.node_ids
-            )
-
-        await self._led(is_whole, "the cluster is whole again", timeout_s)
+        """Return once one node leads and the cluster `is_whole` (traffic may continue)."""
+        await self._led(partial(is_whole, self.config), "the cluster is whole again", timeout_s)
 
     async def _led(
         self, holds: Callable[[Statuses], bool], what: str, timeout_s: float, poll_s: float = POLL_S
@@ -410,6 +400,18 @@ class LocalExchange(WatchedExchange):
             with contextlib.suppress(asyncio.CancelledError):
                 await self._reader
         return 0 if self.up is None else await self.up.wait()
+
+
+def is_whole(config: Config, statuses: Statuses) -> bool:
+    """Whether every node is connected to every voter, has its vote if it is a voter, and follows
+    closely."""
+    voters = config.voter_ids
+    return all(
+        _follows_closely(statuses, node_id)
+        and len(statuses[node_id]["peers_connected"]) == len({*voters} - {node_id})
+        and (statuses[node_id]["may_vote"] or node_id not in voters)
+        for node_id in config.node_ids
+    )
 
 
 def _follows_closely(statuses: Statuses, node_id: int) -> bool:

@@ -14,6 +14,7 @@ from replicated_exchange.harness.local import LocalExchange, LocalExchangeError,
 from replicated_exchange.harness.trading.ledger import Ledger
 from replicated_exchange.harness.trading.reconcile import (
     check_executions_on_feed,
+    check_hashes,
     check_log,
     check_sessions,
     check_trades,
@@ -38,9 +39,7 @@ async def check_running(
 ) -> dict[str, list[str]]:
     """Everything that can be checked while the exchange is still up and nobody trades."""
     problems = {"sessions": check_sessions(ledgers), "trades": check_trades(ledgers)}
-    hashes = await exchange.state_hashes()
-    differ = len(set(hashes.values())) != 1 or None in hashes.values()
-    problems["state hash"] = [f"nodes differ: {hashes}"] if differ else []
+    problems["state hash"] = check_hashes(await exchange.state_hashes())
     if capture is not None:
         books = await _check_books(exchange, capture)
         problems["feed"] = check_executions_on_feed(ledgers, capture.executions())

@@ -51,6 +51,7 @@ from replicated_exchange.cluster.status import Condition, Progress, status_of
 from replicated_exchange.cluster.storage.disk import RealDisk
 from replicated_exchange.cluster.storage.event_store import EventStore, EventStoreError
 from replicated_exchange.cluster.traces import TRACES_QUERY, NodeTrace
+from replicated_exchange.cluster.transport import IGNORE_S_MAX, PeerNetwork
 
 if TYPE_CHECKING:
     from replicated_exchange.cluster.retention.keeper import Keeper
@@ -311,11 +312,23 @@ class Node:
             return self.core.snapshots.take()
         if request == ("check",):
             return self.core.raft.snapshots.check.begin()
+        if request[0] == "ignore":
+            return self._ignore(*request[1:])
         if request[0] != "transfer" or len(request) != 2:
             raise ValueError(f"unknown node query {request[0]!r} with {len(request) - 1} values")
         if request[1] is not None and type(request[1]) is not int:
             raise ValueError("a transfer takes a node number or no value")
         return self.core.transfer(request[1])
+
+    def _ignore(self, seconds: Any = None, *peer_ids: Any) -> int:
+        """Cut links for a drill, which has no other way to do that without root."""
+        links = self.core.raft.links
+        assert isinstance(links, PeerNetwork), "a node has a real network"
+        are_numbers = all(type(each) is int for each in (seconds, *peer_ids))
+        if not (are_numbers and 0 <= seconds <= IGNORE_S_MAX):
+            raise ValueError(f"ignore takes 0 to {IGNORE_S_MAX} seconds, and then node numbers")
+        links.ignore(peer_ids, seconds)
+        return len(peer_ids)
 
     def _age_ns(self, position: int) -> int:
         """The age of the event that follows a position; 0 if none does. Raises ValueError."""
@@ -484,7 +497,9 @@ def _site_member(storage: NodeStorage, runtime: LiveRuntime, core: NodeCore) -> 
     return SiteMember(core, storage, runtime, links_of(core))
 
 
-_REQUESTS: Final = (("snapshot",), ("check",), ("transfer",), ("bootstrap",), ("accept_clock",))
+_REQUESTS: Final = tuple(
+    (name,) for name in ("snapshot", "check", "transfer", "bootstrap", "accept_clock", "ignore")
+)
 """Queries that start something."""
 
 

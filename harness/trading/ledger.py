@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from bisect import bisect_right
+from bisect import bisect_left, bisect_right
 from collections.abc import Callable, Iterable
-from itertools import islice
+from itertools import islice, pairwise
 from typing import Final, NamedTuple
 
 from replicated_exchange.clients.fix_client import (
@@ -44,6 +44,13 @@ class Request(NamedTuple):
         if msg_type == "G":
             return order_cancel_replace_request(name, orig, symbol, side, quantity, price)
         return new_order_single(name, symbol, side, quantity, price, time_in_force=time_in_force)
+
+
+class Refusal(NamedTuple):
+    """A request that the gateway has refused during an outage."""
+
+    request: Request
+    received_ns: int
 
 
 class Report(NamedTuple):
@@ -123,9 +130,13 @@ class Ledger:
         self.requests: dict[str, Request] = {}
         self.reports: list[Report] = []
         self.unanswered: dict[str, Request] = {}
-        self.refused_while_away = 0
+        self.refused: list[Refusal] = []
         self._on_report = on_report
         self._client: FixClient | None = None
+
+    @property
+    def refused_while_away(self) -> int:
+        return len(self.refused)
 
     def attach(self, client: FixClient) -> None:
         """Use this client to send."""
@@ -135,9 +146,9 @@ class Ledger:
         """The `on_message` of the FixClient. News is ignored. A request that was rejected during an
         outage is forgotten, so any later report of it is a problem."""
         if message.get(380) == NOT_AVAILABLE:
-            self.refused_while_away += 1
             cl_ord_id = message.get(379) or ""
-            self.requests.pop(cl_ord_id, None)
+            request = self.requests.pop(cl_ord_id, Request("", cl_ord_id))
+            self.refused.append(Refusal(request, received_ns))
             self.unanswered.pop(cl_ord_id, None)
         elif message.msg_type != NEWS:
             self.record(read_report(message, received_ns))
@@ -196,3 +207,15 @@ def first_answer_after(ledgers: Iterable[Ledger], fault_ns: int) -> int | None:
                 times_ns.append(report.received_ns)
                 break
     return min(times_ns, default=None)
+
+
+def longest_silence_ns(ledgers: Iterable[Ledger], from_ns: int, to_ns: int) -> int:
+    """The longest time in which no client got a report, from the last report before `from_ns`
+    until `to_ns`. The time that a command needs to cause a fault therefore does not count."""
+    times_ns = []
+    for ledger in ledgers:
+        first = bisect_left(ledger.reports, from_ns, key=lambda report: report.received_ns)
+        times_ns += [each.received_ns for each in ledger.reports[max(first - 1, 0) :]]
+    start_ns = max((each for each in times_ns if each < from_ns), default=from_ns)
+    during_ns = sorted(each for each in times_ns if start_ns < each < to_ns)
+    return max(after - before for before, after in pairwise([start_ns, *during_ns, to_ns]))

@@ -7,7 +7,7 @@ container tests share them.
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 
 from replicated_exchange.harness.trading.ledger import Ledger, Report, answered_request
 
@@ -140,6 +140,19 @@ def check_log(ledgers: Sequence[Ledger], accepted: Counter[tuple[str, str]]) -> 
     for session, cl_ord_id in sorted(accepted.keys() - reported):
         if session in ours:
             problems.append(f"{session}: {cl_ord_id} is live in the log, but was never reported")
+    return problems
+
+
+def check_hashes(hashes: Mapping[int, tuple[int, str] | None]) -> list[str]:
+    """All nodes have the same (event_seq, state hash). None stands for a node that gave none."""
+    counts = Counter(mark for mark in hashes.values() if mark is not None)
+    problems = []
+    for node, mark in hashes.items():
+        if mark is None:
+            problems.append(f"node {node} has given no state hash")
+        elif len(counts) > 1 and 2 * counts[mark] <= counts.total():
+            event_seq, state = mark
+            problems.append(f"node {node} has another state: {state[:16]} after event {event_seq}")
     return problems
 
 

@@ -50,7 +50,8 @@ class Trader:
         self._middles = middles or dict.fromkeys(symbols, MIDDLE_PRICE)
         self._rate_per_s = rate_per_s
         self._turn_s = turn_s
-        self._prefix = f"{comp_id}-{seed}-"
+        self.prefix = f"{comp_id}-{seed}-"
+        """Starts each ClOrdID."""
         self._count = 0
         self._open: dict[str, Report] = {}  # by ClOrdID
         self._task: asyncio.Task[None] | None = None
@@ -64,6 +65,10 @@ class Trader:
     async def start(self) -> None:
         """Log on and start trading."""
         await self.client.start()
+        self.start_trading()
+
+    def start_trading(self) -> None:
+        """The client must have logged on."""
         self._task = asyncio.create_task(self._trade(), name=f"trader-{self.comp_id}")
 
     async def stop_trading(self) -> None:
@@ -99,7 +104,7 @@ class Trader:
 
     def _next_name(self) -> str:
         self._count += 1
-        return f"{self._prefix}{self._count}"
+        return f"{self.prefix}{self._count}"
 
     def _send_something(self) -> None:
         choice = self._random.random()

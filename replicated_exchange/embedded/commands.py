@@ -26,7 +26,7 @@ from replicated_exchange.exchange.exit_codes import exit_code_of
 
 _NEEDS_PROCESSES: Final = {
     ("up", "run", "cluster kill-leader", "cluster roll"): "use the methods `kill` and `restart`",
-    ("demo", "dev", "console"): "run it in a terminal",
+    ("demo", "dev", "console", "cluster drill"): "run it in a terminal",
 }
 
 
