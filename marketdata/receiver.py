@@ -547,12 +547,11 @@ class FeedReceiver(Arbitrator):
     def _join_again(self, line: str) -> None:
         """Replace the socket of a line. The old one cannot leave the group of a deleted interface,
         and Linux allows a socket only 20 memberships."""
-        loop, settings, group = asyncio.get_running_loop(), self._settings, self._addresses[line]
+        settings, group = self._settings, self._addresses[line]
+        self.pause()
         try:
             old, new = self._sockets[line], _bound_socket(group, settings.receive_buffer_bytes)
             self._sockets[line] = new
-            if loop.remove_reader(old):
-                loop.add_reader(new, self._on_readable, line)
             # Leaving comes first, so that the kernel reports the membership to the switches again.
             old.close()
             _join(new, group, settings.interface)
@@ -560,6 +559,7 @@ class FeedReceiver(Arbitrator):
             outcome = f"{group} cannot be joined on {settings.interface}: {error.strerror}"
         else:
             outcome = f"{group} is joined again"
+        self.resume()
         if outcome != self._silences.get(line):
             log.info("line %s is silent; %s", line, outcome)
         self._silences[line] = outcome
