@@ -20,7 +20,7 @@ from replicated_exchange.cluster.availability import Availability, Objective
 from replicated_exchange.cluster.consensus.epochs import Site
 from replicated_exchange.cluster.consensus.founding import Founding
 from replicated_exchange.cluster.consensus.member import Consensus
-from replicated_exchange.cluster.elections import ElectionRecord
+from replicated_exchange.cluster.election_record import ElectionRecord
 from replicated_exchange.cluster.gaps import Gaps
 from replicated_exchange.cluster.hash_points import StateHashes
 from replicated_exchange.cluster.identity import Identity, Introductions, check_identity, listed

@@ -70,7 +70,7 @@ class Introduction(NamedTuple):
     epoch: int = 0
     """The epoch to which the end of its log belongs."""
     records_elections: bool = False
-    """Whether its program knows the messages of cluster/elections.py."""
+    """Whether its program knows the messages of cluster/election_record.py."""
 
 
 _TYPES: Final = (str, tuple, int, str, tuple, tuple, tuple, int, int, int, int, bool)

@@ -48,6 +48,7 @@ HOMES = {
     "msgspec": {
         "cluster.availability",
         "cluster.codec",
+        "cluster.election_record",
         "cluster.elections",
         "cluster.membership",
         "cluster.submissions",

@@ -59,7 +59,7 @@ logger = system.logger(__name__)
 
 
 class EndedTerm(NamedTuple):
-    """The end of a term that had a leader, as one member has seen it (cluster/elections.py)."""
+    """The end of a term that had a leader, as one member has seen it (election_record.py)."""
 
     term: int
     leader_id: int

@@ -82,7 +82,7 @@ class Consensus:
     * `on_change()`: role, term, leader, standby or the verdict on this node's clock has changed.
     * `on_fatal(error)`: the process must stop: a broken disk, a violated safety rule, or a bug.
     * `on_connected(peer_id)`, `on_tally(packed)`: for availability.py.
-    * `on_connected(peer_id)`, `on_record(message)`: for elections.py.
+    * `on_connected(peer_id)`, `on_record(message)`: for election_record.py.
     """
 
     __slots__ = native.slots_of("Consensus")

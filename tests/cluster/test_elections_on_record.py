@@ -11,7 +11,8 @@ from support.embedded import embedded_exchange, new_embedded_exchange, started
 
 from replicated_exchange.clients.fix_client import FixClient
 from replicated_exchange.cluster import elections
-from replicated_exchange.cluster.elections import ELECTIONS_KEPT, ElectionRecord, Entry, merged
+from replicated_exchange.cluster.election_record import ElectionRecord
+from replicated_exchange.cluster.elections import ELECTIONS_KEPT, Entry, merged
 from replicated_exchange.cluster.identity import Introductions
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.node import node
@@ -217,12 +218,12 @@ async def test_the_command_prints_a_table_and_json_while_a_node_is_down(tmp_path
         assert row == {
             "time_ns": found.time_ns,
             "term": found.term,
-            "old_leader": old,
-            "new_leader": found.new_leader,
+            "old_leader_id": old,
+            "new_leader_id": found.new_leader,
             "cause": f"the connection to node {old} was closed",
             "pause_ms": found.pause_ms,
-            "resent_commands": 0,
-            "votes": sorted({1, 2, 3} - {old}),
+            "resent_count": 0,
+            "voter_ids": sorted({1, 2, 3} - {old}),
         }
 
 
@@ -273,10 +274,10 @@ async def test_the_voters_note_the_election_of_a_node_of_an_earlier_release(tmp_
             await asyncio.sleep(SPREAD_S)
         outcome = await exchange.command("cluster", "elections", as_json=True)
         row = outcome.json()["elections"][-1]
-        assert (row["old_leader"], row["new_leader"]) == (1, 2)
+        assert (row["old_leader_id"], row["new_leader_id"]) == (1, 2)
         assert row["term"] == await exchange.term()
         assert row["cause"] in ("node 1 handed over", "node 1 stepped down")
-        assert (row["pause_ms"], row["resent_commands"], row["votes"]) == (None, None, [])
+        assert (row["pause_ms"], row["resent_count"], row["voter_ids"]) == (None, None, [])
         assert "node 2 runs a release without this record" in outcome.stderr
         assert receivers == {1, 3}
         await asyncio.gather(*map(exchange.kill, others(2)))

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from dataclasses import asdict
 from datetime import UTC, datetime
 from typing import Any
 
@@ -38,8 +37,17 @@ def list_elections(config: Config) -> None:
 
 def _facts(election: Election) -> dict[str, Any]:
     moment = datetime.fromtimestamp(election.time_ns / 1e9, UTC)
-    unknown = {} if election.votes else {"resent_commands": None}
-    return {"time": moment.isoformat(timespec="milliseconds"), **asdict(election), **unknown}
+    return {
+        "time": moment.isoformat(timespec="milliseconds"),
+        "time_ns": election.time_ns,
+        "term": election.term,
+        "old_leader_id": election.old_leader,
+        "new_leader_id": election.new_leader,
+        "voter_ids": election.votes,
+        "pause_ms": election.pause_ms,
+        "resent_count": election.resent_commands if election.votes else None,
+        "cause": election.cause,
+    }
 
 
 def _shown(election: Election) -> dict[str, Any]:

@@ -30,9 +30,9 @@ export function Nodes({ overview, place }) {
         ${partition !== undefined && html`<div class="heading whole"><h2>Partition ${partition}</h2></div>`}
         <${Figures} figures=${memberFigures({ nodes, topology })} />
         <${Panel} title="Nodes" kind="whole"><${NodeTable} nodes=${nodes} /><//>
-        <${Consensus} key=${partition} partition=${partition} />
         <${Sites} topology=${topology} />
         <${Observers} topology=${topology} partition=${partition} />
+        <${Consensus} key=${partition} partition=${partition} />
       `;
     })}
     <${Panel} title="Roles" kind="whole"><${Facts} facts=${Object.entries(ROLES)} /><//>
