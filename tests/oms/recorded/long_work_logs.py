@@ -538,3 +538,22 @@ def logon_and_cancels_behind_a_burst(market: LogWriter) -> None:
     market.do(*(market.order("TAKER", BUY, 10**5, PRICE, **terms) for _ in range(10)))
     market.do((Kind.CLOSE_SESSION, "TAKER", "fix-1"), (*logon, True))
     market.amid(market.request(Kind.CANCEL_ORDERS, "MAKER", "", 0))
+
+
+@scenario(since=7)
+def quarantined_commands_and_a_renamed_passkey(market: LogWriter) -> None:
+    """The kinds of rules 7 that no test of the rules gives in its first commands."""
+    market.do(*(market.order(session, SELL, 5, PRICE) for session in ("MAKER", "OUCHMAKER")))
+    for session in ("MAKER", "OUCHMAKER"):
+        order = market.latest[session]
+        for command in (
+            market.replace(session, order, 4, PRICE),
+            market.cancel(session, order),
+            market.order(session, BUY, 1, PRICE),
+        ):
+            market.do((Kind.REJECT_COMMAND, session, False, command), command)
+    market.do(market.request(Kind.QUERY_LIST, "MAKER"))
+    market.do((Kind.ADD_USER, "ann", "TAKER", 2, ("hash", "", b"")))
+    ann = TO_WEB_GATEWAYS, "ann"
+    market.do((Kind.ADD_PASSKEY, *ann, 1, "A1", "P1", False, 0, "key", "phone", ()))
+    market.do((Kind.RENAME_PASSKEY, *ann, 2, "A2", "P1", "tablet"))

@@ -4,7 +4,7 @@
 
 RELEASE_PYTHON belongs to an editable installation of the release. The first run for a release
 records its stories, its other tests of the rules, random runs and the directed logs. Later runs add
-the FURTHER_TESTS, random runs and directed logs that are new. A recorded log never changes.
+the files of tests, random runs and directed logs that are new. A recorded log never changes.
 
 Each TEST is a file or a test of this tree. The release replays their commands, and those of the
 next release's logs. Such a log is kept if it notices a switch that no other log notices. The exit
@@ -28,13 +28,13 @@ from rule_switches import UNREACHABLE, flips, noticing_log, read_hints, write_hi
 COMMANDS_OF_A_TEST = 150
 COMMANDS_OF_A_NAMED_TEST = 3_000
 FURTHER_TESTS = (
-    *("partitions/test_breakers_and_indices", "partitions/test_common_data"),
-    *("partitions/test_limits_over_partitions", "partitions/test_moving_cash"),
-    *("partitions/test_stops_everywhere", "posttrade/test_confirmed_payouts"),
-    *("posttrade/test_debts", "posttrade/test_dividend_corrections"),
+    *("test_breakers_and_indices", "test_common_data", "test_limits_over_partitions"),
+    *("test_moving_cash", "test_stops_everywhere", "test_returning_partitions"),
+    *("test_whole_accounts", "test_confirmed_payouts", "test_debts", "test_dividend_corrections"),
 )
-"""The tests of those rules that need a second partition or a ledger."""
-_QUICK = "not slow and not long and not processes and not embedded and not services"
+"""The tests of those rules that need a second partition or a ledger. Their folders differ from
+release to release."""
+_QUICK = "not long and not processes and not embedded and not services and not mutation"
 _WHERE = "import oms.version as v; print(v.RULES_VERSION, v.__file__)"
 
 
@@ -94,11 +94,10 @@ def record(python: str, tests: Sequence[str], folder: Path) -> list[str]:
     logs = read(path).logs if path.exists() else {}
     (names := folder / "names").write_bytes(msgpack.packb(list(logs)))
     recorded = {name.partition("::")[0] for name in logs}
-    further = (root / "tests" / f"{each}.py" for each in FURTHER_TESTS)
-    own = [each for each in further if each.exists() and each.stem not in recorded]
-    scripts = capture(
-        python, own if logs else [root / "tests/oms", *own], COMMANDS_OF_A_TEST, folder
-    )
+    files = sorted((root / "tests/oms").glob("test_*.py"))
+    files += [file for each in FURTHER_TESTS for file in (root / "tests").rglob(f"{each}.py")]
+    own = [each for each in files if each.stem not in recorded]
+    scripts = capture(python, own, COMMANDS_OF_A_TEST, folder)
     new = replay(python, scripts, names, folder=folder)
     logs |= new.logs
     write(path, new._replace(logs=logs))
