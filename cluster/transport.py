@@ -39,6 +39,7 @@ from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.machine.timings import PEER_STALL_FACTOR
 from replicated_exchange.cluster.resolver import Resolver
 from replicated_exchange.cluster.server.connection_slots import ConnectionSlots
+from replicated_exchange.cluster.server.lasting import StallLevel
 from replicated_exchange.cluster.server.limited_log import LimitedLog
 from replicated_exchange.cluster.server.tasks import Tasks
 from replicated_exchange.cluster.server.tls import (
@@ -122,6 +123,7 @@ class PeerNetwork:
         self._context = None if tls is None else client_context(tls)
         self._resolver = Resolver()
         self._warnings = PeerWarnings()
+        self._stall_level = StallLevel()
         self._tasks = Tasks()
         self._dialling: set[int] = set()
         self._ignored: Collection[int] = ()
@@ -304,7 +306,8 @@ class PeerNetwork:
             for link in list(self._links.values()):
                 link.last_received_s += late_s
                 if now_s - link.last_received_s > _SILENCE_S and now_s > patient_until_s:
-                    logger.warning("node %s is silent: connection closed", link.peer_id)
+                    text = "node %s is silent: connection closed"
+                    logger.log(self._stall_level(), text, link.peer_id)
                     link.abort()
                 elif not link.sent and link.transport is not None:
                     link.transport.write(_PING)

@@ -51,6 +51,7 @@ from replicated_exchange.cluster.member_view import MemberView
 from replicated_exchange.cluster.membership import Membership
 from replicated_exchange.cluster.outages import Outages
 from replicated_exchange.cluster.runtime import Message, Runtime, Timer
+from replicated_exchange.cluster.server.lasting import StallLevel
 from replicated_exchange.cluster.settings import Durability, NodeSettings
 from replicated_exchange.cluster.snapshots.node_storage import NodeStorage
 from replicated_exchange.cluster.snapshots.replay_check import Replay
@@ -152,6 +153,7 @@ class Consensus:
         self._last_view: tuple[Any, ...] = ()
         self._last_leader: int | None = None
         self._led_term = 0
+        self._stall_level = StallLevel()
         """The term that this node led at the last `_note_changes`; 0 if it did not lead."""
         self._beat_due_s = self._busy_s = self._time()
         self._beat_index = 0
@@ -916,7 +918,7 @@ class Consensus:
             self._timer.stepped_down(self._time())
             self._note_end_of_own_term()
             text = "no longer the leader (term %d); the others were last heard %s ms ago"
-            logger.warning(text, core.term, core.silences_ms)
+            logger.log(self._stall_level(), text, core.term, core.silences_ms)
         elif core.is_leader and not self._led_term:
             self._note_end_of_term()
             self._timer.leads(self._time())

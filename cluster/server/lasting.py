@@ -39,3 +39,14 @@ class LastingWarning:
     def end(self) -> None:
         """The next trouble has to last again."""
         self._due_s.clear()
+
+
+class StallLevel:
+    """The level of a line about a peer that has stalled. Processes that start together compete for
+    the cores, so stalls are warnings only if they continue after the start."""
+
+    def __init__(self) -> None:
+        self._due_s = system.monotonic() + LASTS_S
+
+    def __call__(self) -> int:
+        return logging.WARNING if system.monotonic() >= self._due_s else logging.INFO

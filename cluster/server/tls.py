@@ -32,7 +32,7 @@ from replicated_exchange.cluster.codec import NO_ROLES_YET, TOOL_PREFIX
 from replicated_exchange.cluster.errors import NOT_LISTENING
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.server.connection_slots import ConnectionSlots
-from replicated_exchange.cluster.server.lasting import LastingWarning
+from replicated_exchange.cluster.server.lasting import LastingWarning, StallLevel
 from replicated_exchange.cluster.settings import Address, TlsSettings
 
 HANDSHAKE_TIMEOUT_S: Final = 2.0
@@ -280,6 +280,7 @@ class Listener:
 
     def __post_init__(self) -> None:
         self.refused = 0
+        self._stall_level = StallLevel()
         self._handshakes = ConnectionSlots[asyncio.Task[None]](self.handshakes_max)
         self._address: Address | None = None
         self._server: asyncio.Server | None = None
@@ -351,6 +352,8 @@ class Listener:
         except ConnectionResetError:
             # A client that has found the leader elsewhere, or has lost patience, does this too.
             self._refused(where, "it has ended the handshake; see its log", logging.INFO)
+        except ConnectionAbortedError as error:  # the time limit of the handshake
+            self._refused(where, reason(error), self._stall_level())
         except OSError as error:
             self._refused(where, reason(error))
         except asyncio.CancelledError:

@@ -30,3 +30,11 @@ def test_each_state_has_its_own_time(monkeypatch, caplog, steps, warned):
         else:
             warning.note(state)
     assert caplog.messages == warned
+
+
+def test_a_stall_is_a_warning_after_the_start(monkeypatch):
+    monkeypatch.setattr(lasting.system, "monotonic", lambda: 100.0)
+    level = lasting.StallLevel()
+    assert level() == logging.INFO
+    monkeypatch.setattr(lasting.system, "monotonic", lambda: 100.0 + LASTS_S)
+    assert level() == logging.WARNING
