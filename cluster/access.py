@@ -35,6 +35,8 @@ TREE_QUERY: Final = "tree"
 """The queries for checkpoints and proofs. They are for the same roles."""
 EDGE_QUERY: Final = "tree_edge"
 """Asks for a few hashes of many events each, which a node needs to continue the Merkle tree."""
+UNGRANTED_QUERY: Final = "ungranted"
+"""Asks which of some sessions the caller's own grant lacks. A refusal would tell it the same."""
 _FOR_ALL: Final = ("ping", "exchange", "status")
 """Queries that need no role: the HTTP port shows the same facts. This and the next constant are
 tuples, because a request may be unhashable."""
@@ -150,9 +152,22 @@ def check_introduction(
         if grant.role not in (Role.GATEWAY, Role.READER, Role.RECORDER):
             raise Denied(f"{refusal} events of session {owner}: its users have no such session")
         raise Denied(
-            f"{refusal} events of session {owner}: to allow it, run exchange cluster access grant "
-            f"{client_id} --role {grant.role}, with --session for each of its sessions"
+            f"{refusal} events of session {owner}: to allow it, run exchange config apply, or "
+            f"exchange cluster access grant {client_id} --role {grant.role}, with --session for "
+            "each of its sessions"
         )
+
+
+def ungranted_among(
+    grants: Grants, certificate: Names, sessions: Iterable[str], access: ServiceAccess
+) -> list[str]:
+    """The sessions whose events the owner of a certificate may not receive. There are none for a
+    name without a role, because leaving sessions out would not help it."""
+    grant = next((grants[name] for name in names_in(certificate) if name in grants), _NOTHING)
+    if grant.role == Role.NOBODY:
+        return []
+    named = frozenset(grant.sessions)
+    return [each for each in sessions if not _may_receive(grant.role, named, each, access)]
 
 
 def is_search_of_page(grant: Grant, kinds: Iterable[int] | None, access: ServiceAccess) -> bool:

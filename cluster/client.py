@@ -438,6 +438,9 @@ class ClusterClient:
             await asyncio.tasks.sleep(_REPORT_AFTER_S)
             if self.may_follow is not None:
                 continue
+            if self.denial:
+                logger.warning("the leader refuses %s: %s", self._client_id, self.denial)
+                continue
             states = (
                 f"node {node_id} at {address}: {self._state_of(node_id)}"
                 for node_id, address in self._nodes.items()

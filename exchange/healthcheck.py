@@ -64,12 +64,14 @@ def own_urls() -> tuple[Path, list[str]]:
 
 
 def url_of(config: Config, process: Process) -> str:
-    """The /healthz URL of a process, on its own machine."""
+    """The /healthz URL of a process, on its own machine. A gateway must also accept clients."""
+    from replicated_exchange.exchange.config.process_table import WEB
     from replicated_exchange.exchange.config.settings import has_https
 
     host, port = config.bind_of(process, process.kind.http)
     scheme = "https" if has_https(config, process) else "http"
-    return f"{scheme}://{'127.0.0.1' if host == '0.0.0.0' else host}:{port}/healthz"
+    query = "?serving" if process.kind.clients or process.kind is WEB else ""
+    return f"{scheme}://{'127.0.0.1' if host == '0.0.0.0' else host}:{port}/healthz{query}"
 
 
 def write_notes(notes: Path, pid_folder: Path, urls: list[str]) -> None:

@@ -190,6 +190,11 @@ class GatewayProcess(ABC, Generic[Settings]):
         """The number of commands that the nodes have not answered."""
         return 0 if self._cluster is None else self._cluster.pending
 
+    @property
+    def denial(self) -> str:
+        """Why the leader refuses this gateway's role or one of its sessions; "" if it does not."""
+        return "" if self._cluster is None else self._cluster.denial
+
     async def start(self) -> None:
         """Open the order entry, serve HTTP, wait for the cluster, then listen for clients.
 
@@ -348,7 +353,7 @@ class GatewayProcess(ABC, Generic[Settings]):
         application.router.add_get(
             "/", _page("routes: /healthz /readyz /metrics /sessions /traces\n")
         )
-        application.router.add_get("/healthz", healthz)
+        application.router.add_get("/healthz", self._healthz)
         application.router.add_get("/readyz", self._readyz)
         application.router.add_get("/metrics", in_turn(share, self._metrics.serve))
         application.router.add_get("/sessions", in_turn(share, self._sessions))
@@ -369,6 +374,13 @@ class GatewayProcess(ABC, Generic[Settings]):
         state = self._cluster.state if self._cluster is not None else ConnectionState.SEARCHING
         is_ready = state is ConnectionState.READY and self._listener is not None
         return "" if is_ready else f"cluster {state}"
+
+    async def _healthz(self, request: web.Request) -> web.Response:
+        """With `?serving`, a living gateway is not enough: it must accept clients. Unlike /readyz,
+        that stays true during an election."""
+        if "serving" in request.query and (self._listener is None or self._cut_off.reason):
+            return readiness(f"it accepts no clients: {self.denial or self._not_ready()}")
+        return await healthz(request)
 
     async def _readyz(self, request: web.Request) -> web.Response:
         return readiness(self._not_ready())

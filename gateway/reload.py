@@ -13,11 +13,12 @@ from __future__ import annotations
 import asyncio
 import dataclasses
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from typing import Any, Final, NamedTuple
 
 from replicated_exchange.cluster.client import ClusterClient, ConnectionState
 from replicated_exchange.cluster.machine import system
+from replicated_exchange.gateway import grants
 from replicated_exchange.gateway.control import Refused
 from replicated_exchange.gateway.order_entry import BaseOrderEntry, PastEvent
 
@@ -60,6 +61,9 @@ class Reloader:
     _one_at_a_time: asyncio.Lock = dataclasses.field(default_factory=asyncio.Lock)
     _followed: dict[str, None] = dataclasses.field(default_factory=dict)
     """No session leaves this set, so a drop copy that regains one gets no report twice."""
+    _lacking: frozenset[str] = frozenset()
+    """The sessions that the log has named as waiting for their grant."""
+    _has_waiting: asyncio.Event = dataclasses.field(default_factory=asyncio.Event)
 
     async def reload(self, only_removes: bool = False) -> dict[str, list[str]]:
         """Take the file's clients and return the Changes. Raises Refused, and has then changed
@@ -71,29 +75,81 @@ class Reloader:
             if entry.is_abandoned:
                 raise Refused("the gateway is stopping")
             removed = self._remove(wanted)
+            named = getattr(wanted, entry.clients_field)
+            waiting = entry.settings.waiting
+            self._note_waiting({name: one for name, one in waiting.items() if name in named})
             await entry.share_clients()
             if only_removes:
                 return Changes([], [], removed, [])._asdict()
-            clients, changes = _merge(entry.settings, wanted, entry.clients_field)
-            self._followed |= dict.fromkeys(entry.owners)
-            new = tuple(each for each in entry.owners_of(clients) if each not in self._followed)
-            past = await self._past_events(new) if new else []
-            past = [each for each in past if each[2][1] not in self._followed]  # a group has these
-            if entry.is_abandoned:
-                raise Refused("the gateway is stopping")
-            with self._stopping_on_failure():
-                entry.take_clients(clients, wanted, past)
-            if new:
-                self._followed |= dict.fromkeys(new)
-                self._cluster.follow([*self._followed], entry.queue_capacity)
-            back = [name for name in getattr(wanted, entry.clients_field) if name in entry.removed]
-            entry.removed.difference_update(back)
-            await entry.share_clients()
+            changes = await self._take(await self._granted(wanted))
+        return changes._replace(removed=removed)._asdict()
+
+    async def take_granted(self) -> None:
+        """Take the waiting clients as soon as they are granted. It runs until it is canceled."""
+        entry = self._order_entry
+        while True:
+            if not entry.settings.waiting:
+                self._has_waiting.clear()
+                await self._has_waiting.wait()
+            await asyncio.tasks.sleep(grants.AGAIN_S)
+            async with self._one_at_a_time:
+                running = getattr(entry.settings, entry.clients_field)
+                present = {name: one for name, one in running.items() if name not in entry.removed}
+                known = {entry.clients_field: present}
+                with suppress(Refused):  # `exchange config apply` shows the reason
+                    wanted = await self._granted(dataclasses.replace(entry.settings, **known))
+                    if getattr(wanted, entry.clients_field) != present:
+                        await self._take(wanted)
+
+    async def _granted(self, wanted: Any) -> Any:
+        """These settings without the new sessions that lack their grant. Raises Refused."""
+        entry = self._order_entry
+        self._followed |= dict.fromkeys(entry.owners)
+        sessions = entry.owners_of(getattr(wanted, entry.clients_field) | wanted.waiting)
+        lacking = frozenset[str]()
+        if new := [each for each in sessions if each not in self._followed]:
+            try:
+                lacking = await grants.ungranted(self._ask, new)
+            except TimeoutError as error:
+                raise Refused(_NO_LEADER) from error
+            except ValueError as error:
+                raise Refused(str(error)) from error
+        if lacking - self._lacking and not wanted.waiting:
+            logger.warning("%s", grants.waiting_text(wanted.gateway_id, lacking))
+        self._lacking = lacking
+        return grants.without(wanted, entry.clients_field, lacking)
+
+    def _note_waiting(self, waiting: dict[str, Any]) -> None:
+        entry = self._order_entry
+        if waiting != entry.settings.waiting:
+            entry.settings = dataclasses.replace(entry.settings, waiting=waiting)
+            self._has_waiting.set()
+
+    async def _ask(self, *request: str) -> Any:
+        return await self._cluster.query("node", request)
+
+    async def _take(self, wanted: Any) -> Changes:
+        entry = self._order_entry
+        clients, changes = _merge(entry.settings, wanted, entry.clients_field)
+        new = tuple(each for each in entry.owners_of(clients) if each not in self._followed)
+        past = await self._past_events(new) if new else []
+        past = [each for each in past if each[2][1] not in self._followed]  # a group has these
+        if entry.is_abandoned:
+            raise Refused("the gateway is stopping")
+        with self._stopping_on_failure():
+            entry.take_clients(clients, wanted, past)
+        if new:
+            self._followed |= dict.fromkeys(new)
+            self._cluster.follow([*self._followed], entry.queue_capacity)
+        self._note_waiting(wanted.waiting)
+        back = [name for name in getattr(wanted, entry.clients_field) if name in entry.removed]
+        entry.removed.difference_update(back)
+        await entry.share_clients()
         changes.added.extend(back)
         logger.info("reloaded: added %s, changed %s", changes.added, changes.changed)
         for sentence in changes.needs_restart:
             logger.warning("needs a restart: %s", sentence)
-        return changes._replace(removed=removed)._asdict()
+        return changes
 
     def _remove(self, wanted: Any) -> list[str]:
         """Log out the clients that the file no longer has at any gateway. Return their names."""
@@ -152,7 +208,8 @@ def _merge(running: Any, wanted: Any, field: str) -> tuple[dict[str, Any], Chang
     clients, of_file = dict(getattr(running, field)), getattr(wanted, field)
     changes = Changes([], [], [], [])
     left = changes.needs_restart
-    if keys := [key for key in _differing(running, wanted) if key not in (field, "elsewhere")]:
+    of_clients = field, "elsewhere", "waiting"
+    if keys := [key for key in _differing(running, wanted) if key not in of_clients]:
         left.append(f"settings of the gateway have changed: {', '.join(keys)}")
     left += [
         f"{name} has moved to another gateway in the file, but can still log on here"

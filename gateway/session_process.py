@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+import asyncio
+import dataclasses
 from collections.abc import Callable
 from typing import Any, Protocol
 
 from replicated_exchange.cluster.client import ClusterClient, EventBatch
+from replicated_exchange.cluster.server.failures import report_failure
 from replicated_exchange.gateway.control import FILE_NAME as CONTROL_SOCKET
 from replicated_exchange.gateway.control import Control
 from replicated_exchange.gateway.order_entry import BaseOrderEntry
@@ -72,6 +75,17 @@ class SessionGateway(GatewayProcess[Settings]):
         super().__init__(settings, cluster)
         self._reread = reread
         self._control: Control | None = None
+        self._taking_granted: asyncio.Task[None] | None = None
+
+    @property
+    def present_settings(self) -> Any:
+        """The settings with the clients that it has taken since the start, and without those that
+        it has removed."""
+        entry = self._sessions_entry
+        assert isinstance(entry, BaseOrderEntry), "only its clients have grants"
+        clients = getattr(entry.settings, entry.clients_field)
+        present = {name: one for name, one in clients.items() if name not in entry.removed}
+        return dataclasses.replace(entry.settings, **{entry.clients_field: present})
 
     def _connect(self, entry: SessionEntry) -> ClusterClient:
         """Give the sessions a client of the cluster."""
@@ -85,7 +99,10 @@ class SessionGateway(GatewayProcess[Settings]):
     async def on_listening(self, cluster: ClusterClient) -> None:
         entry, reload = self._sessions_entry, None
         if self._reread is not None and isinstance(entry, BaseOrderEntry):
-            reload = Reloader(entry, cluster, self._reread, self._fail).reload
+            reloader = Reloader(entry, cluster, self._reread, self._fail)
+            reload = reloader.reload
+            self._taking_granted = asyncio.create_task(reloader.take_granted())
+            self._taking_granted.add_done_callback(report_failure)
         orders = {"disconnect": entry.disconnect, "reset": entry.reset}
         self._control = Control(self.settings.data_dir / CONTROL_SOCKET, orders, reload)
         await self._control.start()
@@ -95,6 +112,8 @@ class SessionGateway(GatewayProcess[Settings]):
             self._sessions_entry.log_out_all("The gateway is cut off from the exchange")
 
     async def end_clients(self) -> None:
+        if self._taking_granted is not None:
+            self._taking_granted.cancel()
         if self._control is not None:
             await self._control.close()
         self._sessions_entry.log_out_all("The gateway is shutting down")

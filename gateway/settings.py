@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 from replicated_exchange.cluster.server.admission.tls import ListenerTls
 from replicated_exchange.cluster.settings import Address, Text
@@ -33,3 +33,5 @@ class ProcessSettings:
     """None: clients use plain TCP."""
     cut_off_after_s: int = CUT_OFF_AFTER_S
     """See gateway/cut_off.py."""
+    waiting: dict[str, Any] = field(default_factory=dict)
+    """By name, the clients that are not served in full until they are granted (grants.py)."""

@@ -16,6 +16,7 @@ from typing import Any, Final
 
 from replicated_exchange import native
 from replicated_exchange.cluster.access import (
+    UNGRANTED_QUERY,
     Denied,
     EventFilter,
     Names,
@@ -27,6 +28,7 @@ from replicated_exchange.cluster.access import (
     grant_of,
     is_search_of_page,
     names_in,
+    ungranted_among,
 )
 from replicated_exchange.cluster.client_port.claims import Claims
 from replicated_exchange.cluster.client_port.event_stream import (
@@ -569,6 +571,8 @@ class ClientConnection(TcpConnection):
                 return self._past_events(owners, from_event_seq, needs_all)
             case (_, "node", ("resent", int(count))) if self.welcomed:
                 return self._host.commands_resent(count)
+            case (_, "node", (str(question), *sessions)) if question == UNGRANTED_QUERY:
+                return self._ungranted(sessions)
             case (_, "site", question):
                 return self._ask_site(question)
             case (_, "notes", question):
@@ -617,6 +621,13 @@ class ClientConnection(TcpConnection):
         if self.names is not None and self._port.has_roles:
             grant = grant_of(self._host.grants, self.names, client_id)
             check_introduction(client_id, grant, owners, self._host.service.access)
+
+    def _ungranted(self, sessions: list[Any]) -> list[str]:
+        if not all(type(session) is str for session in sessions):
+            raise ValueError("a query for ungranted sessions names sessions")
+        if self.names is None or not self._port.has_roles:
+            return []
+        return ungranted_among(self._host.grants, self.names, sessions, self._host.service.access)
 
     def _filter(self, client_id: str, owners: tuple[str, ...] | None) -> EventFilter:
         """The events that this connection gets under this name, if `_check_sessions` passes."""

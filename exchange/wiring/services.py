@@ -17,7 +17,7 @@ from replicated_exchange.exchange.config import settings
 from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.exposure import Unsafe, check_exposure
 from replicated_exchange.exchange.config.file import FILE_NAME, Config, with_learned
-from replicated_exchange.exchange.config.process_table import FIX, OUCH, WEB, Process
+from replicated_exchange.exchange.config.process_table import DROP_COPY, FIX, OUCH, WEB, Process
 from replicated_exchange.exchange.config.simulated_traders import users_at
 from replicated_exchange.exchange.exchange_ids import (
     configured_exchange,
@@ -331,9 +331,18 @@ def _reloadable(
     config: Config, process: Process, gateway: Callable[..., Service], read: Callable[[Config], Any]
 ) -> Factory:
     """A gateway that can take new clients from the file while it runs."""
+    from replicated_exchange.exchange.wiring.granted_clients import (
+        GatewayWithGrant,
+        Grant,
+        has_roles,
+    )
+
     reread = partial(reread_settings, config, process, read)
     cluster = partial(_cluster_client(config, process), fills_gaps=True)
-    return partial(gateway, read(config), cluster=cluster, reread=reread)
+    make, own = partial(gateway, cluster=cluster, reread=reread), read(config)
+    if process.kind in (FIX, DROP_COPY, OUCH) and has_roles(config):
+        return lambda: GatewayWithGrant(Grant(config, process), make, own)
+    return partial(make, own)
 
 
 def reread_settings(

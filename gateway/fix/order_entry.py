@@ -33,7 +33,7 @@ from __future__ import annotations
 import dataclasses
 from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable, Collection, Mapping
-from contextlib import closing
+from contextlib import closing, suppress
 from functools import partial
 from operator import attrgetter
 from pathlib import Path
@@ -487,8 +487,14 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
         )
 
     async def first_past_event_seq(self, owners: Collection[str]) -> int:
-        """The first event of this process: a store may have the earlier ones of any session."""
-        return self._started_at + 1
+        """The first event of this process: a store may have the earlier ones of any session. A
+        client that has lost its grant may have waited since an earlier process."""
+        after = self._started_at
+        for name in self.settings.waiting.keys() & owners:
+            if (path := store_path(self.settings.data_dir, name)).exists():
+                with suppress(StoreError), closing(SessionStore(path, is_read_only=True)) as store:
+                    after = min(after, store.last_event_seq or after)
+        return after + 1
 
     def take_clients(
         self,

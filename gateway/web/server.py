@@ -10,6 +10,7 @@ from functools import partial
 from typing import Any, Final
 
 from replicated_exchange.cluster.client import ClusterClient
+from replicated_exchange.cluster.codec import Refusal, refusal_of
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.machine.folders import make_folder
 from replicated_exchange.cluster.server.admission.password_checks import (
@@ -20,6 +21,7 @@ from replicated_exchange.cluster.server.failures import report_failure
 from replicated_exchange.cluster.server.http_library import aiohttp, web
 from replicated_exchange.cluster.server.http_server import HttpServer, spare_files
 from replicated_exchange.cluster.server.websockets import Pacer
+from replicated_exchange.gateway import grants
 from replicated_exchange.gateway.currency import Currency
 from replicated_exchange.gateway.dates import Dates
 from replicated_exchange.gateway.http.access_log import AccessLog
@@ -110,6 +112,8 @@ _TYPOS: Final = 200
 _IN_FLIGHT_S: Final = 3.0
 """How long a gateway that stops waits for the requests that it has. It outlasts an election."""
 
+logger = system.logger(__name__)
+
 
 class WebGateway(GatewayProcess[WebGatewaySettings]):
     """One web gateway. It is made on the event loop, and raises OSError for a folder that cannot be
@@ -167,8 +171,21 @@ class WebGateway(GatewayProcess[WebGatewaySettings]):
         if not self._site.entry.journal.last_seq:
             await key_check.check_keys(self.settings.others, *self._key_files)
         self._site.users.attach(cluster)
-        await self._site.accounts.catch_up()
+        await self._catch_up_with_role()
         await self._site.start()
+
+    async def _catch_up_with_role(self) -> None:
+        """A new gateway may start before `exchange config apply` has given it its role."""
+        denial = ""
+        while True:
+            try:
+                return await self._site.accounts.catch_up()
+            except ValueError as error:
+                if refusal_of(str(error)) is not Refusal.DENIED:
+                    raise
+                if denial != str(error):
+                    logger.warning("the nodes refuse this gateway: %s", denial := str(error))
+            await asyncio.tasks.sleep(grants.AGAIN_S)
 
     def send_first_commands(self) -> None:
         self._site.load_users()

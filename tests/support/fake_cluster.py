@@ -359,6 +359,8 @@ class FakeClusterClient:
             return await self._ask_publisher(request, node_id)
         if request[0] in ("indices", "calendar", "shown_sessions"):
             return ExchangeService.queries[request[0]](self._cluster.machine.state, *request[1:])
+        if request[0] == "ungranted":
+            return []  # it has no roles
         if request[0] == "currency":
             return self._cluster.currency
         return await self._past_events(*request[1:3])
