@@ -94,7 +94,7 @@ networks:
 
 volumes: {
   node1, node2, node3, gateway-fix, gateway-ouch, gateway-web, marketdata, gateway-market-data,
-  posttrade, operations, archive, backups,
+  posttrade, operations, archive, backups, added,
   node1-tls, node2-tls, node3-tls, gateway-fix-tls, gateway-ouch-tls, gateway-web-tls, marketdata-tls,
   gateway-market-data-tls, posttrade-tls, operations-tls, operator-tls, authority,
   postgres, kafka, kafka-config, kafka-secrets, prometheus, alertmanager, grafana }

@@ -1,5 +1,6 @@
 # One image for every process of the exchange; the command says which one it is. The configuration is not
-# part of it: mount exchange.toml at /etc/exchange/exchange.toml, as docker-compose.yml does.
+# part of it: mount exchange.toml at /etc/exchange/exchange.toml, as docker-compose.yml does. It also
+# mounts the folder of that file at /deploy, so that an edit is seen without a restart (deploy/entrypoint).
 #
 #   docker build -f deploy/Dockerfile -t replicated-exchange .
 #
@@ -65,7 +66,7 @@ RUN chmod 755 /usr/local/bin/entrypoint /usr/local/bin/healthcheck \
  && groupadd --system --gid 10001 exchange \
  && useradd --system --uid 10001 --gid exchange --home-dir /data --shell /usr/sbin/nologin exchange \
  && mkdir /etc/exchange \
- && install -d -o exchange -g exchange /data /archive $(seq -f /archive-partition-%g 7) /backups \
+ && install -d -o exchange -g exchange /data /archive $(seq -f /archive-partition-%g 7) /backups /etc/exchange/added \
       /keys/web/1 /keys/web/2 /keys/operations/1 /keys/operations/2
 USER exchange
 WORKDIR /etc/exchange

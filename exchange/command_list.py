@@ -70,6 +70,7 @@ COMMANDS = {
     "cluster access list": ("replicated_exchange.exchange.commands.cluster.access", "Show each name, its role and its sessions."),
     "cluster access revoke": ("replicated_exchange.exchange.commands.cluster.access", "Revoke the role of NAME and close its connections."),
     "cluster bootstrap": ("replicated_exchange.exchange.commands.cluster.bootstrap", "Start without observers or a witness that do not answer."),
+    "cluster drill": ("replicated_exchange.harness.commands.drill", "Break the running cluster while clients trade, and give a verdict."),
     "cluster elections": ("replicated_exchange.exchange.commands.cluster.elections", "List the recent elections, with their causes and pauses."),
     "cluster fairness": ("replicated_exchange.exchange.commands.cluster.fairness", "Compare the delay from socket to log among gateways and members."),
     "cluster hash": ("replicated_exchange.exchange.commands.cluster.inspection", "Compare the state of all nodes at one log position."),

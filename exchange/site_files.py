@@ -14,7 +14,7 @@ from typing import Final, NamedTuple
 from replicated_exchange.cluster.client_port.note_board import DIGESTS
 from replicated_exchange.cluster.notes import Notes, pack_note
 from replicated_exchange.exchange.config.errors import ConfigError, several
-from replicated_exchange.exchange.config.file import FILE_NAME, Config
+from replicated_exchange.exchange.config.file import FILE_NAME, Config, change_mark
 from replicated_exchange.exchange.config.shared_keys import (
     Digests,
     differing_keys,
@@ -62,8 +62,9 @@ class FileNote:
         if (source := self._config.source) is None:
             return ()
         with contextlib.suppress(OSError):
-            files = (path.stat() for path in (source, *sorted(source.parent.glob("*.csv"))))
-            return tuple(n for each in files for n in (each.st_mtime_ns, each.st_size))
+            files = (path.stat() for path in sorted(source.parent.glob("*.csv")))
+            marks = (n for each in files for n in (each.st_mtime_ns, each.st_size))
+            return (*change_mark(source), *marks)
         return ()
 
     def _packed(self) -> bytes:

@@ -20,7 +20,10 @@ services:
     restart: unless-stopped  # not after `docker compose kill`
     environment: {EXCHANGE_STAY: "1"}  # a refusal makes a container unhealthy, and no crash loop: deploy/entrypoint
     stop_grace_period: 30s  # the post-trade process flushes the archive for up to 20 s
-    volumes: ["../exchange.toml:/etc/exchange/exchange.toml:ro"]
+    volumes:
+      - ../exchange.toml:/etc/exchange/exchange.toml:ro  # chooses the file; an override may mount another one
+      - ..:/deploy:ro  # has its present content, however an editor saves it: deploy/entrypoint
+      - added:/etc/exchange/added:ro  # the sessions of `exchange sessions add`
 
   node:
     extends: {service: process}

@@ -7,6 +7,7 @@ services:
     user: "0:10001"  # root owns the keys, and the group of the processes may read them
     volumes:
       - ../exchange.toml:/etc/exchange/exchange.toml:ro
+      - added:/etc/exchange/added:ro
       - authority:/tls/authority
       - node1-tls:/tls/node-1
       - node2-tls:/tls/node-2
@@ -22,7 +23,7 @@ services:
 
   cli:  # for commands: docker compose exec cli exchange status
     extends: {file: common.yml, service: process}
-    entrypoint: [sleep, infinity]
+    entrypoint: [sh, -c, "entrypoint --version >/dev/null; exec sleep infinity"]  # the first links exchange.toml
     init: true
     healthcheck:  # lets `up --wait` wait for the first leader. Later checks start no Python
       test: "test -e /tmp/led || { exchange status && touch /tmp/led; }"
@@ -37,6 +38,7 @@ services:
         /volumes/operations"
     volumes:
       - ../../examples:/examples:ro
+      - added:/etc/exchange/added
       - operator-tls:/etc/exchange/tls:ro
       - posttrade:/data  # the commands for store, ledger and alerts open its files
       - archive:/archive

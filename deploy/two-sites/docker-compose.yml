@@ -27,19 +27,19 @@ services:
       network: "${BUILD_NETWORK:-default}"  # host: if only the host reaches the package index
       args: {COMPILED: "${COMPILED-1}"}
     command: [up]
-    volumes: ["east:/data", "./east.toml:/etc/exchange/exchange.toml:ro"]
+    volumes: ["east:/data", "./east.toml:/etc/exchange/exchange.toml:ro", ".:/deploy:ro"]
     ports: ["127.0.0.1:9001:9001", "127.0.0.1:9101:9101"]
 
   west:
     <<: *container
     command: [up]
-    volumes: ["west:/data", "./west.toml:/etc/exchange/exchange.toml:ro"]
+    volumes: ["west:/data", "./west.toml:/etc/exchange/exchange.toml:ro", ".:/deploy:ro"]
     ports: ["127.0.0.1:9011:9001", "127.0.0.1:9111:9101"]
 
   witness:  # it can use the file of either site
     <<: *container
     command: [witness]
-    volumes: ["witness:/data", "./east.toml:/etc/exchange/exchange.toml:ro"]
+    volumes: ["witness:/data", "./east.toml:/etc/exchange/exchange.toml:ro", ".:/deploy:ro"]
 
 networks:
   sites:

@@ -70,8 +70,10 @@ from replicated_exchange.exchange.backups.manifest import (
     read_manifests,
 )
 from replicated_exchange.exchange.backups.process_folders import cut_back_candles
+from replicated_exchange.exchange.config import added_sessions
 from replicated_exchange.exchange.config.file import FILE_NAME as CONFIG_NAME
 from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.config.location import present_file
 from replicated_exchange.exchange.config.partitions import FOLDER_PREFIX, check_against_node
 from replicated_exchange.exchange.config.process_table import POST_TRADE, WEB, Process
 from replicated_exchange.exchange.data_files import (
@@ -553,7 +555,9 @@ class _Copier:
             raise BackupError(f"{config.data_dir}: contains no files that belong in a backup")
         exchange_id = self._one_exchange(manifest.exchange_id)
         if config.source is not None:
-            self._copy(config.source, CONFIG_NAME)
+            self._copy(present_file(config.source), CONFIG_NAME)
+            if (added := added_sessions.path_in(config.source.resolve().parent)).exists():
+                self._copy(added, added_sessions.NAME_IN_BACKUP)
         manifest = dataclasses.replace(
             manifest, exchange_id=exchange_id, files=self._files, left_out=self._left_out
         )

@@ -42,7 +42,7 @@ _OF_ONE: Final = (
 _OF_ALL: Final = (
     *("accounts list", "accounts show", "risk show", "risk calls", "risk marks", "fees show"),
     *("instruments list", "market status", "market protect", "market routes show", "orders"),
-    *("trades", "sessions", "compliance approvals list", "clearing rules"),
+    *("trades", "sessions list", "compliance approvals list", "clearing rules"),
     *("market fair-access report", "market routes fills", "instruments dividends"),
     *("backup", "restore", "reset", "recovery confirm-restore", "cluster roll", "cluster upgrade"),
     *("clearing collect", "cluster accept-clock", "cluster fairness", "cluster elections"),

@@ -51,6 +51,7 @@ from replicated_exchange.exchange.records.posttrade_status import (
 from replicated_exchange.exchange.relay_status import relay_statuses
 from replicated_exchange.exchange.supervision.lifecycle import chosen_partitions
 from replicated_exchange.exchange.traders_status import read_status, status_line
+from replicated_exchange.exchange.volumes import settings_warnings
 from replicated_exchange.gateway.relay.problems import relay_problems
 from replicated_exchange.oms.commands.partitions import HOME
 
@@ -191,6 +192,7 @@ def _examine(config: Config) -> tuple[dict[str, Any], tuple[Table, *tuple[str, .
         files = system.run(compare_sites(config))
         facts["differing_keys"] = None if files.unknown else files.keys
         lines += files.warnings()
+    lines += [f"WARNING: {sentence}" for sentence in settings_warnings(config)]
     if (traders := read_status(config)) is not None:
         facts["traders"] = traders
         lines.append(status_line(traders))

@@ -28,7 +28,7 @@ from replicated_exchange.cluster.directory import read_copy, read_learned
 from replicated_exchange.cluster.identity import listed
 from replicated_exchange.cluster.membership import Membership
 from replicated_exchange.cluster.settings import NO_KEY, Address
-from replicated_exchange.exchange.config import keys, location, members, sections
+from replicated_exchange.exchange.config import added_sessions, keys, location, members, sections
 from replicated_exchange.exchange.config.archive import ArchiveSection, check_archive
 from replicated_exchange.exchange.config.clearing import ClearingSection, check_clearing
 from replicated_exchange.exchange.config.csv_file import COLUMN_OPTION, Warn, read_csv_members
@@ -550,9 +550,9 @@ def is_loopback(host: str) -> bool:
 # --- reading --------------------------------------------------------------------------------------
 
 
-def load(path: Path | None) -> Config:
+def load(path: Path | None, added: added_sessions.Added | None = None) -> Config:
     """Read a configuration file, or that of a folder. None means the nearest exchange.toml, or the
-    defaults without one.
+    defaults without one. `added` replaces the sessions that commands have added.
 
     Raises ConfigError, also when the file cannot be read or is not TOML.
     """
@@ -561,14 +561,28 @@ def load(path: Path | None) -> Config:
         return resolved({}, location.nearest_folder())
     path = path / FILE_NAME if os.path.isdir(path) else path  # it never raises
     example = "exchange init my-exchange writes my-exchange/exchange.toml"
-    text = read_text_file(path, example)
+    text = read_text_file(location.present_file(path), example)
     try:
         document = _document_of(text) if len(text) <= _KEPT_LENGTH_MAX else tomllib.loads(text)
     except tomllib.TOMLDecodeError as error:
         raise ConfigError(str(path), toml_problem(text, str(error)), example) from error
     # A link is not followed, so that a reload finds its new target. Kubernetes updates files so.
     source = path.parent.resolve() / path.name
-    return replace(resolved(document, path.resolve().parent), source=source)
+    folder, notes = path.resolve().parent, []
+    try:
+        added = added_sessions.read(folder) if added is None else added
+    except ConfigError as error:  # it must not keep the other clients from trading
+        notes.append(str(error))
+    config = replace(resolved(document, folder, added), source=source)
+    config.file_warnings.extend(notes)
+    return config
+
+
+def change_mark(source: Path) -> tuple[int, ...]:
+    """It differs whenever a file or its added sessions have changed. Raises OSError."""
+    added = added_sessions.path_in(source.resolve().parent)
+    files = [location.present_file(source), *[added] * added.exists()]
+    return tuple(n for each in map(Path.stat, files) for n in (each.st_ctime_ns, each.st_size))
 
 
 @lru_cache(maxsize=4)
@@ -577,10 +591,12 @@ def _document_of(text: str) -> dict[str, Any]:
     return tomllib.loads(text)
 
 
-def resolved(document: dict[str, Any], folder: Path) -> Config:
+def resolved(
+    document: dict[str, Any], folder: Path, added: added_sessions.Added | None = None
+) -> Config:
     """The Config of a TOML document in `folder`, with ports shifted and paths absolute. With
     [[partitions]] it is that of home."""
-    config = parse(document, folder)
+    config = parse(document, folder, added)
 
     def resolve(key: str, value: Any) -> Any:
         if key in TABLES:
@@ -632,7 +648,9 @@ def _shifted(key: str, address: Address, base_port: int) -> Address:
     return Address(address.host, port)
 
 
-def parse(document: dict[str, Any], folder: Path = Path()) -> Config:
+def parse(
+    document: dict[str, Any], folder: Path = Path(), added: added_sessions.Added | None = None
+) -> Config:
     """The Config of a TOML document, with ports and paths as written. CSV files are relative to
     `folder`."""
     values: dict[str, Any] = {}
@@ -656,6 +674,8 @@ def parse(document: dict[str, Any], folder: Path = Path()) -> Config:
         source = Path(document[name]).name if is_csv else f"[[{name}]]"
         notes += check(source, written.get(name, {}), has_columns=is_csv)
     config = Config(**values, file_warnings=notes)
+    if added is not None:
+        config = _with_added(config, added)
     if config.refuse_unsafe_defaults:
         check_account_types(written.get("accounts", {}) if is_counted else {})
         check_round_lot(config.routing)
@@ -693,6 +713,21 @@ def parse(document: dict[str, Any], folder: Path = Path()) -> Config:
     check_trading_day(config.trading_day, config.cluster.clock_tick_ms)
     if config.partitions:
         _check_each_partition(config)
+    return config
+
+
+def _with_added(config: Config, added: added_sessions.Added) -> Config:
+    """Append the added sessions and their accounts. A name that exchange.toml has stays as it is
+    there."""
+    for name, taken in (
+        ("accounts", config.by_name("accounts")),
+        ("fix_sessions", config.sessions),
+    ):
+        section, identity = LISTS[name]
+        where = f"{added_sessions.NAME}: {name}"
+        listed = (read_table(where, section, table) for table in getattr(added, name))
+        if new := tuple(each for each in listed if getattr(each, identity) not in taken):
+            config = replace(config, **{name: getattr(config, name) + new})
     return config
 
 

@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from replicated_exchange.cluster.settings import Address
+from replicated_exchange.exchange.config import added_sessions
 from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.file import Config, resolved
 from replicated_exchange.exchange.config.partitions import (
@@ -60,7 +61,7 @@ def with_new_partition(
 
 def _read(text: str, folder: Path) -> Config:
     try:
-        return resolved(tomllib.loads(text), folder)
+        return resolved(tomllib.loads(text), folder, added_sessions.read(folder))
     except tomllib.TOMLDecodeError as error:
         raise ConfigError("partitions", "write it as tables [[partitions]]") from error
 

@@ -6,9 +6,28 @@ import os
 from pathlib import Path
 from typing import Final
 
+from replicated_exchange.cluster.machine.extras import IN_IMAGE
 from replicated_exchange.exchange.config.errors import ConfigError
 
 FILE_NAME: Final = "exchange.toml"
+MOUNTED_FILE = Path("/etc/exchange") / FILE_NAME
+PRESENT_FILE = Path("/tmp/present-exchange.toml")
+"""In the image, deploy/entrypoint makes this link."""
+
+
+def present_file(path: Path) -> Path:
+    """Where to read the content of a configuration file.
+
+    A container keeps the old content of a mounted file that an editor has replaced. It therefore
+    also gets the host's folder, and a link to the same file in there.
+    """
+    is_mounted = IN_IMAGE in os.environ and path.absolute() == MOUNTED_FILE
+    return PRESENT_FILE if is_mounted and PRESENT_FILE.is_symlink() else path
+
+
+def is_outdated(path: Path) -> bool:
+    """Whether this is a mounted file that the host has replaced, and that has no such link."""
+    return present_file(path).stat().st_nlink == 0
 
 
 def nearest_folder() -> Path:

@@ -25,6 +25,7 @@ from replicated_exchange.exchange.config.fees import fees_command
 from replicated_exchange.exchange.config.file import (
     LISTENER_KEYS,
     Config,
+    change_mark,
     reference_data,
     same_names,
     tcp_addresses,
@@ -482,12 +483,12 @@ def operations_settings(config: Config, number: int) -> OperationsSettings:
     process = config.process(kinds.OPERATIONS, number)
 
     @lru_cache(maxsize=1)
-    def of_file(changed_ns: int) -> tuple[Watched, ...]:
+    def of_file(mark: tuple[int, ...]) -> tuple[Watched, ...]:
         return watched_processes(with_present_gateways(config))
 
     def processes_now() -> tuple[Watched, ...] | None:
         with suppress(ConfigError, OSError):
-            return of_file(config.source.stat().st_mtime_ns if config.source else 0)
+            return of_file(change_mark(config.source) if config.source else ())
         return None
 
     return OperationsSettings(

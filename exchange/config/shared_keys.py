@@ -91,6 +91,22 @@ def digests_of(config: Config, *, has_own_archive: bool) -> Digests:
     return found | ({_OWN_ARCHIVE: ""} if has_own_archive else {})
 
 
+def start_digests(config: Config) -> Digests:
+    """By key, the settings that a process reads only when it starts."""
+    tables = (name for name in TABLES if name not in _APPLIED)
+    sections = {"": config, **{f"{name}.": getattr(config, name) for name in tables}}
+    sections |= {f"rate_classes.{each.name}.": each for each in config.rate_classes}
+    values = {
+        place + name: getattr(section, name)
+        for place, section in sections.items()
+        for name in keys_of(type(section))
+    }
+    return {
+        key: _digest(key, str(value) if key.startswith("addresses.") else value)
+        for key, value in values.items()
+    }
+
+
 def differing_keys(ours: Mapping[str, str], theirs: Mapping[str, str]) -> list[str]:
     """A member that only one file has counts once. A key that only one release knows does not."""
     both = ours.keys() & theirs.keys()

@@ -58,6 +58,7 @@ from replicated_exchange.exchange.machine_clock import guarding_process
 from replicated_exchange.exchange.node_queries import configuration
 from replicated_exchange.exchange.nodes import Nodes
 from replicated_exchange.exchange.partition_remedies import with_partition
+from replicated_exchange.exchange.volumes import note_settings
 from replicated_exchange.exchange.wiring.races import first_of
 from replicated_exchange.exchange.wiring.services import Factory
 from replicated_exchange.oms.state.replicated_configuration import named_accounts, outline
@@ -179,6 +180,7 @@ def _run_until_stopped(
             )
 
             write_notes(Path(notes), config.data_dir / "run", [url_of(config, process)])
+            note_settings(config, name)
         try:
             logger.info("%s starts, pid %d, config %s", name, os.getpid(), source)
             for warning in warnings:

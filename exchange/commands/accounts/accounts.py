@@ -165,8 +165,9 @@ def add(
 ) -> None:
     """Open an account while the exchange trades.
 
-    `exchange users add` adds a user for REST and the trading page. FIX and OUCH sessions, and many
-    accounts at once, come from exchange.toml: `exchange config apply`.
+    `exchange users add` adds a user for REST and the trading page. `exchange sessions add` adds a
+    FIX session. OUCH users, and many accounts at once, come from exchange.toml: `exchange config
+    apply`.
     """
     section = read_table("accounts add", AccountSection, {"account": account, "firm": firm})
     units = amount_of(cash, may_be_zero=True, decimals=PAYMENT_DECIMALS)

@@ -89,12 +89,7 @@ def remove_clients(
             "orders are canceled"
         )
         ask_about([doubt], "Remove them?", "nothing was changed", yes=yes)
-        orders = 0
-        for first in range(0, len(names), _REMOVED_TOGETHER):
-            some = tuple(names[first : first + _REMOVED_TOGETHER])
-            events = act_or_fail(config, RemoveSessions(CommandKind.REMOVE_SESSIONS, some))
-            removed = (SessionRemoved(*e) for e in events if e[0] == EventKind.SESSION_REMOVED)
-            orders += sum(each.orders for each in removed)
+        orders = remove_sessions(config, names)
         step.facts |= {"removed_sessions": names, "canceled_orders": orders}
         step.print(f"removed and logged out: {listed(names)}; open orders canceled: {orders:,}")
     gateways = reload_gateways(config, only_removes=True)
@@ -114,6 +109,17 @@ def remove_clients(
                 "file, and `exchange config apply` has run there"
             )
     return step
+
+
+def remove_sessions(config: Config, names: list[str]) -> int:
+    """Remove sessions from the exchange, and return the number of canceled orders."""
+    orders = 0
+    for first in range(0, len(names), _REMOVED_TOGETHER):
+        some = tuple(names[first : first + _REMOVED_TOGETHER])
+        events = act_or_fail(config, RemoveSessions(CommandKind.REMOVE_SESSIONS, some))
+        removed = (SessionRemoved(*e) for e in events if e[0] == EventKind.SESSION_REMOVED)
+        orders += sum(each.orders for each in removed)
+    return orders
 
 
 def _drop_copies_left(config: Config, gateway: Process) -> list[str]:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Container, Iterator, Sequence
 from contextlib import closing
 from functools import partial
 from operator import attrgetter
@@ -37,6 +37,7 @@ from replicated_exchange.exchange.commands.options import (
 )
 from replicated_exchange.exchange.commands.tied_sessions import check_ties
 from replicated_exchange.exchange.commands.users.sessions import (
+    Reloads,
     check_reloaded,
     gateways_of,
     possible_gateways,
@@ -46,6 +47,7 @@ from replicated_exchange.exchange.commands.users.sessions import (
     waiting_here,
 )
 from replicated_exchange.exchange.commands.users.signup import apply_signup
+from replicated_exchange.exchange.config import added_sessions
 from replicated_exchange.exchange.config.differences import (
     INSTRUMENT_RULES,
     ORDER_LIMITS,
@@ -56,7 +58,7 @@ from replicated_exchange.exchange.config.differences import (
 from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.fair_access import other_rules
 from replicated_exchange.exchange.config.file import Config, reference_data
-from replicated_exchange.exchange.config.process_table import WEB
+from replicated_exchange.exchange.config.process_table import WEB, ProcessKind
 from replicated_exchange.exchange.config.risk import ledger_command
 from replicated_exchange.exchange.config.routing import routing_command
 from replicated_exchange.exchange.config.settings import AUTHORITY, first_grants, tls_settings
@@ -65,6 +67,12 @@ from replicated_exchange.exchange.output import listed, report, say, warn
 from replicated_exchange.exchange.processes import running_pid
 from replicated_exchange.exchange.roll.control import SupervisorLink
 from replicated_exchange.exchange.supervision.lifecycle import supervisor_environment
+from replicated_exchange.exchange.volumes import (
+    check_present,
+    has_other_volumes,
+    is_in_volume,
+    settings_warnings,
+)
 from replicated_exchange.gateway.control import Refused
 from replicated_exchange.oms.commands import (
     AddReferenceData,
@@ -115,7 +123,8 @@ def apply(config: Config, changes: bool, yes: bool) -> None:
     credentials. New web gateways get their certificate and their role, and `exchange up` starts
     them and stops removed ones.
 
-    Afterwards, copy the file to each other machine with a gateway, and run the command there as the
+    Under Docker Compose, run it in the container cli, which reaches all gateways. On several
+    machines, then copy the file to each other one with a gateway, and run the command there as the
     gateway's user. Without an operator's certificate it changes only that machine's gateways.
 
     A FIX session or OUCH user that the file no longer has is logged out everywhere, and all its
@@ -124,6 +133,9 @@ def apply(config: Config, changes: bool, yes: bool) -> None:
     """
     if config.partitions and named_partition() is not None:
         raise click.UsageError("the file applies to all partitions: leave out --partition")
+    check_present(config)
+    if config.source is not None:  # the sessions of a damaged file would be removed
+        added_sessions.read(config.source.resolve().parent)
     for sentence in config.file_warnings:
         warn(sentence)
     if not changes and _is_only_for_gateways(config):
@@ -132,14 +144,14 @@ def apply(config: Config, changes: bool, yes: bool) -> None:
         )
         reload_here(config)
         return
-    held = _held(config)
+    held = present_configuration(config)
     check_ties(config)
     removal = remove_clients(config, held, is_trusted=changes or config.data_dir.is_dir(), yes=yes)
     file = config.whole or config
     wanted = dict(zip(("instruments", "accounts", "sessions"), reference_data(file), strict=True))
     new = _missing(wanted, held)
     kyc_lines, waiting = _apply_kyc(config, held, is_trusted=changes)  # before new accounts
-    waiting += _add(config, **new)
+    waiting += add_rows(config, **new)
     done = {f"new {kind}": rows for kind, rows in new.items()}
     for kind, fields, command in _CHANGES if changes else ():
         rows = done[f"changed {kind}"] = _changed(wanted[kind], getattr(held, kind), fields)
@@ -148,7 +160,7 @@ def apply(config: Config, changes: bool, yes: bool) -> None:
         done[what] = rows
         waiting += act_in_parts(config, rows, _TOGETHER, setting)
     for each in config.all_partitions() if changes else ():
-        if has_other_routing(each, _held(each) if each.partition else held):
+        if has_other_routing(each, present_configuration(each) if each.partition else held):
             done["changed routing"] = [(venue.name,) for venue in file.venues] or [("off",)]
             routing = routing_command(each.routing, each.venues)
             waiting += proposals_in(act(config, routing, only=each.partition))
@@ -164,10 +176,10 @@ def apply(config: Config, changes: bool, yes: bool) -> None:
     facts: dict[str, Any] = removal.facts | moves.facts
     make_certificates(config)
     if config.tls.roles:
-        waiting += _let_gateways_serve(config)
+        waiting += let_gateways_serve(config)
     end_if_waiting(waiting, "; then type exchange config apply again", **facts)
     if any(new.values()):
-        _check_taken(config, wanted)
+        check_taken(config, wanted)
     names = {what: [row[0] for row in rows] for what, rows in done.items()}
     lines = [f"{what}: {listed(some)}" for what, some in names.items() if some]
     if config.operators.approvals > 1 and ask(config, catalog.PROPOSALS)["approvals"] == 1:
@@ -183,27 +195,42 @@ def apply(config: Config, changes: bool, yes: bool) -> None:
     lines += reload_lines(gateways)
     for name, result in gateways.items():
         result["removed"] = [*removal.at_gateways.get(name, ()), *result["removed"]]
-    local = {*gateways, *waiting_here(config, gateways)}
-    others = [name for name in gateways_of(config) if name not in local]
     is_changed = any(result["changed"] or result["removed"] for result in gateways.values())
-    if others and (new["sessions"] or is_changed or facts):
-        lines.append(f"copy the file and run this command on the machines of {listed(others)}")
+    if new["sessions"] or is_changed or facts:
+        lines += elsewhere_lines(config, gateways)
     facts |= {what.removeprefix("new ").replace(" ", "_"): some for what, some in names.items()}
     if not (lines or removal.has_printed or moves.has_printed):
         lines = _not_applied(config, held)
     _warn_of_plain_storage(config)
+    for each in config.all_partitions():
+        for sentence in settings_warnings(each):
+            warn(sentence)
     report({**facts, "gateways": gateways}, *lines)
     check_reloaded(gateways)
+
+
+def elsewhere_lines(config: Config, gateways: Reloads, *kinds: ProcessKind) -> list[str]:
+    """A sentence if gateways of other machines have yet to take the file. Other containers of this
+    host have the same file, and read it when they start or take over. `kinds` selects gateways."""
+    local = {*gateways, *waiting_here(config, gateways)}
+    others = [name for name in gateways_of(config, *kinds) if name not in local]
+    others = [name for name in others if not is_in_volume(*config.named(name))]
+    if not others:
+        return []
+    if config.source and added_sessions.path_in(config.source.resolve().parent).exists():
+        files = f"the file and {added_sessions.NAME}, and run `exchange config apply`"
+        return [f"copy {files} on the machines of {listed(others)}"]
+    return [f"copy the file and run this command on the machines of {listed(others)}"]
 
 
 def _not_applied(config: Config, held: ReplicatedConfiguration) -> list[str]:
     """The sentences for a run that has changed nothing."""
     if differ := differences(config, held):
         return ["nothing was applied, but the exchange differs from exchange.toml:", *differ]
-    return [
-        "the exchange already has everything in exchange.toml that this command applies. The "
-        "settings of processes need a restart: `exchange cluster roll --all`"
-    ]
+    done = "the exchange already has everything in exchange.toml that this command applies"
+    if has_other_volumes(config):  # a warning names the containers that need a restart
+        return [done]
+    return [f"{done}. The settings of processes need a restart: `exchange cluster roll --all`"]
 
 
 def _warn_of_plain_storage(config: Config) -> None:
@@ -270,7 +297,7 @@ def _sessions_that_stay(config: Config, held: ReplicatedConfiguration) -> list[s
     return [f"these sessions stay with their accounts: {listed(stay)}; {remedy}"] if stay else []
 
 
-def _held(config: Config) -> ReplicatedConfiguration:
+def present_configuration(config: Config) -> ReplicatedConfiguration:
     """A follower may not have applied an approval yet, and `apply` would propose it again."""
     of_leader = ask(config, catalog.PROPOSALS)["approvals"] > 1
     held = held_configuration(config, config.by_name("accounts"), of_leader=of_leader)
@@ -294,7 +321,7 @@ def _changed(wanted: Any, held: Sequence[Any], fields: Sequence[str]) -> list[An
     ]
 
 
-def _add(
+def add_rows(
     config: Config, instruments: list[Any], accounts: list[Any], sessions: list[Any]
 ) -> list[int]:
     """Add rows, and accounts with their type and cash. Return the numbers of the changes that
@@ -313,28 +340,32 @@ def _add(
     return waiting
 
 
-def _let_gateways_serve(config: Config) -> list[int]:
+def let_gateways_serve(config: Config, only: Container[str] | None = None) -> list[int]:
     """Add to the roles of gateways and readers the sessions that the file gives them, and give
-    new web gateways their role. Return the numbers of the changes that wait."""
+    new web gateways their role. `only` limits that to some sessions. Return the numbers of the
+    changes that wait."""
     waiting = []
     grants = on_nodes(config, admin.grants)
     for name, grant in first_grants(config).items():
         has = grants.get(name)
-        if has is None and grant.role == Role.WEB:
+        if has is None and grant.role == Role.WEB and only is None:
             waiting += proposals_in(act(config, (GRANT, name, str(grant.role), ())))
         if has is None or has["role"] != grant.role or grant.role == Role.OPERATOR:
             continue  # an operator has decided otherwise
         new = [session for session in grant.sessions if session not in has["sessions"]]
+        new = [session for session in new if only is None or session in only]
         if new and EVERYBODY not in has["sessions"]:
             command = (GRANT, name, str(grant.role), (*has["sessions"], *new))
             waiting += proposals_in(act(config, command))
     return waiting
 
 
-def _check_taken(config: Config, wanted: dict[str, Any]) -> None:
+def check_taken(config: Config, wanted: dict[str, Any]) -> None:
     """Raise ExitWith unless the exchange has all names. The node that is asked may be behind."""
     deadline_s = system.monotonic() + admin.TIMEOUT_S
-    while left := [row[0] for rows in _missing(wanted, _held(config)).values() for row in rows]:
+    while left := [
+        row[0] for rows in _missing(wanted, present_configuration(config)).values() for row in rows
+    ]:
         if system.monotonic() > deadline_s:
             raise Failed(
                 f"the exchange has not applied {listed(left)}: see `exchange config check`"

@@ -56,9 +56,10 @@ from replicated_exchange.exchange.output import Table, counted, joined, report, 
 from replicated_exchange.oms import commands
 from replicated_exchange.oms.accounts.limits import Scope, Status
 from replicated_exchange.oms.commands import CommandKind, SetStatus, SetTradingState
-from replicated_exchange.oms.events import TradingState
+from replicated_exchange.oms.events import EventKind, TradingAction, TradingState
 from replicated_exchange.oms.events.codes import DELISTING_REASON
 from replicated_exchange.oms.events.table import decode
+from replicated_exchange.oms.operators.market import state_change
 from replicated_exchange.oms.price import format_price
 from replicated_exchange.oms.queries import catalog
 from replicated_exchange.oms.state.reference_data import HIGHEST_STOCK_LOCATE
@@ -149,12 +150,15 @@ def _given(said: dict[str, Any]) -> tuple[dict[str, Any], dict[str, Any]]:
 @click.option("--reference-price", required=True, help="Middle of the first price band.")
 @_with_values
 @field_options("instrument")
+@click.option("--open", "opens", is_flag=True, help="Open it for continuous trading at once.")
 @options.yes_option
-def add(config: Config, symbol: str, reference_price: str, yes: bool, **said: Any) -> None:
+def add(
+    config: Config, symbol: str, reference_price: str, opens: bool, yes: bool, **said: Any
+) -> None:
     """List an instrument while the exchange trades.
 
-    It is closed until the schedule or `exchange market open SYMBOL` opens it. To add many
-    instruments, put them into exchange.toml and run `exchange config apply`.
+    Without --open it is closed until the schedule or `exchange market open SYMBOL` opens it. To add
+    many instruments, put them into exchange.toml and run `exchange config apply`.
     """
     identifiers = take_rows("instrument", symbol, said)
     rules, terms = _given(said)
@@ -171,16 +175,28 @@ def add(config: Config, symbol: str, reference_price: str, yes: bool, **said: An
     command = commands.AddReferenceData(CommandKind.ADD_REFERENCE_DATA, (row,), (), ())
     later = [*terms, *(row[2] for row in identifiers)]
     then = f"; then set {joined(later)} with exchange instruments change {symbol}" if later else ""
-    act_or_fail(config, command, then)
+    opening = f"; then type exchange market open {symbol}" * opens
+    act_or_fail(config, command, then + opening)
     waiting = set_rows(config, identifiers, today(trade_calendar(config)))
-    end_if_waiting(waiting + _set_terms(config, _by_symbol(config), {symbol: terms}))
+    end_if_waiting(waiting + _set_terms(config, _by_symbol(config), {symbol: terms}), opening)
     sentence = (
         f"{symbol} is listed, and closed until the schedule or `exchange market open {symbol}` "
         "opens it"
     )
+    if opens:
+        sentence = _open(config, symbol)
     for warning in not_routed(config.whole or config, [symbol]):
         warn(warning)
     report(_by_symbol(config)[symbol], sentence)
+
+
+def _open(config: Config, symbol: str) -> str:
+    """Open a new instrument, and return a sentence about it."""
+    events = act_or_fail(config, state_change(symbol, TradingState.TRADING))
+    actions = (TradingAction(*each) for each in events if each[0] == EventKind.TRADING_ACTION)
+    if any((one.symbol, one.trading_state) == (symbol, TradingState.TRADING) for one in actions):
+        return f"{symbol} is listed, and open for trading"
+    return f"{symbol} is listed, but does not trade yet: `exchange market status` shows why"
 
 
 @acting_verb(instruments, "change", "exchange instruments change AAPL --margin-bps 5000")

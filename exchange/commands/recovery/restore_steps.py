@@ -41,8 +41,9 @@ from replicated_exchange.exchange.commands.partition_turns import facts_of_each,
 from replicated_exchange.exchange.commands.recovery.copies import check_copy, marking_copy
 from replicated_exchange.exchange.commands.recovery.point_in_time import LATEST, Wish, source_of
 from replicated_exchange.exchange.commands.run import start_restored
+from replicated_exchange.exchange.config import added_sessions
 from replicated_exchange.exchange.config.errors import ConfigError
-from replicated_exchange.exchange.config.file import FILE_NAME, Config
+from replicated_exchange.exchange.config.file import FILE_NAME, Config, load
 from replicated_exchange.exchange.config.process_table import NODE
 from replicated_exchange.exchange.erasure import restore_warnings
 from replicated_exchange.exchange.lost_events.listing import undone_after
@@ -96,11 +97,20 @@ def restore_from(config: Config, root: Path, request: Request) -> None:
                 f"{request.backup}: a partial backup. Restore the backup that has included it, "
                 f"with --process {next(iter(manifest.processes), 'NAME')}"
             )
+        if added_sessions.NAME_IN_BACKUP in request.processes:
+            if len(request.processes) > 1:
+                raise Failed(f"give --process {added_sessions.NAME_IN_BACKUP} a command of its own")
+            check_files(folder, manifest)
+            names = _put_sessions_back(config, root)
+            report(
+                {"sessions": names}, f"added sessions that were put back: {joined(names) or 'none'}"
+            )
+            return
         if request.processes:
             _restore_processes(own, folder, manifest, request)
             return
     with ExitStack() as stack:
-        _restore_all(config, [_Restore(*each, request, stack) for each in chosen], request)
+        _restore_all(config, root, [_Restore(*each, request, stack) for each in chosen], request)
 
 
 def _put_file_back(saved: Path) -> NoReturn:
@@ -116,7 +126,32 @@ def _put_file_back(saved: Path) -> NoReturn:
     )
 
 
-def _restore_all(config: Config, restores: Sequence[_Restore], request: Request) -> None:
+def _put_sessions_back(config: Config, root: Path) -> list[str]:
+    """Give the configuration the sessions of `exchange sessions add` that only the backup has, and
+    return their names. Raises ExitWith."""
+    saved = added_sessions.read_file(root / added_sessions.NAME_IN_BACKUP)
+    names = [
+        each["comp_id"] for each in saved.fix_sessions if each["comp_id"] not in config.sessions
+    ]
+    if not names or config.source is None:
+        return []
+    folder = config.source.resolve().parent
+    both = added_sessions.read(folder).joined(saved)
+    load(config.source, both)  # it must fit the present file
+    try:
+        added_sessions.write(config.source, both)
+    except OSError as error:
+        raise Failed(
+            f"{added_sessions.path_in(folder)} cannot be written ({error.strerror}). Repeat the "
+            f"restore with only --process {added_sessions.NAME_IN_BACKUP}, as a user who may write "
+            "there, or in the container cli"
+        ) from error
+    return names
+
+
+def _restore_all(
+    config: Config, root: Path, restores: Sequence[_Restore], request: Request
+) -> None:
     partitions = [each.present for each in restores]
     replaces = request.replace or any(each.is_occupied for each in restores)
     is_running = any(each.is_running for each in restores)
@@ -148,6 +183,12 @@ def _restore_all(config: Config, restores: Sequence[_Restore], request: Request)
         restoring_together(partitions, replaces=replaces),
     ):
         done = {each.config.partition: each.carry_out(replaces) for each in restores}
+    try:
+        if request.has_gateways and (names := _put_sessions_back(config, root)):
+            say(f"added sessions that were put back: {joined(names)}")
+            config = config.reloaded()
+    except (ExitWith, ConfigError) as error:
+        say(f"warning: the sessions of `exchange sessions add` were not put back: {error}")
     if not wants_json():  # before the start, which may fail
         for line in (line for _, lines in done.values() for line in lines):
             tell(line)

@@ -30,6 +30,7 @@ from replicated_exchange.exchange.config.process_table import (
     OUCH,
     PROCESSES,
     Process,
+    ProcessKind,
 )
 from replicated_exchange.exchange.config.settings import clients_of
 from replicated_exchange.exchange.http_client import (
@@ -43,6 +44,7 @@ from replicated_exchange.exchange.node_queries import configuration
 from replicated_exchange.exchange.output import Table, joined, listed, report, say
 from replicated_exchange.exchange.pairs import pair_of
 from replicated_exchange.exchange.processes import running_pid
+from replicated_exchange.exchange.volumes import seen_by
 from replicated_exchange.gateway.control import Refused
 
 Reloads: TypeAlias = dict[str, dict[str, Any]]
@@ -70,7 +72,15 @@ _COLUMNS: Final = {
 """Of the table, with the key of each in --json."""
 
 
-@config_verb(cli, "sessions", "exchange sessions --disconnect CLIENT1")
+@cli.group("sessions", epilog="Example: exchange sessions add BANZAI", default_command="list")
+def sessions() -> None:
+    """Show, add and remove the sessions of clients.
+
+    Without a command it runs `list`, and takes its options: --disconnect, --reset and --json.
+    """
+
+
+@config_verb(sessions, "list", "exchange sessions --disconnect CLIENT1")
 @click.option("--disconnect", metavar="NAME", help="End the connection of this session.")
 @click.option(
     "--reset", metavar="NAME", help="Restart both sequence numbers of this FIX session at 1."
@@ -96,9 +106,9 @@ def list_sessions(
     The columns in and out are the next sequence numbers, and waiting counts the unanswered
     requests. An OUCH session is shown from the gateway where it is open. "unknown" is a session in
     the file that the exchange does not have; it cannot log on. Run --disconnect and --reset on the
-    gateway's machine, as its user. A disconnected client may reconnect at once. --reset also
-    disconnects and discards the messages stored for resends: coordinate it with the client.
-    `exchange config apply` changes the clients and their credentials.
+    gateway's machine, as its user, or in the container cli. A disconnected client may reconnect at
+    once. --reset also disconnects and discards the messages stored for resends: coordinate it with
+    the client. `exchange config apply` changes the clients and their credentials.
 
     --messages reads the gateway's files, so run it on the gateway's machine or in the container
     cli. The gateway stores the messages that it sends, and not those that it receives.
@@ -213,7 +223,7 @@ def _tell_one(config: Config, gateways: list[str], order: str, name: str) -> str
     for own in gateways:
         gateway = config.full_name(own)
         try:
-            refusal = system.run(tell_gateway(config.data_dir / own, order, name))
+            refusal = system.run(tell_gateway(seen_by(config, own).data_dir / own, order, name))
         except CONNECT_ERRORS as error:
             refusals.append(f"{gateway} does not answer on this machine ({error})")
             continue
@@ -259,10 +269,10 @@ def possible_gateways(config: Config) -> list[Process]:
     return [process for first in firsts for process in pair_of(config, first)]
 
 
-def gateways_of(config: Config) -> list[str]:
-    """The full names of the gateways with clients from the file."""
-    places = concerned(config)
-    return [e.full_name(one.name) for e in places for one in e.processes() if one.kind.clients]
+def gateways_of(config: Config, *kinds: ProcessKind) -> list[str]:
+    """The full names of the gateways with clients from the file; no kinds means all."""
+    found = ((each, one) for each in concerned(config) for one in each.processes(*kinds))
+    return [each.full_name(one.name) for each, one in found if one.kind.clients]
 
 
 def waiting_here(config: Config, results: Reloads) -> list[str]:
@@ -290,7 +300,7 @@ def reload_gateways(config: Config, *, only_removes: bool = False) -> Reloads:
     for each, own in ((e, one.name) for e in concerned(config) for one in possible_gateways(e)):
         name = each.full_name(own)
         try:
-            reload = reload_gateway(each.data_dir / own, only_removes=only_removes)
+            reload = reload_gateway(seen_by(each, own).data_dir / own, only_removes=only_removes)
             results[name] = _NOTHING | system.run(reload)
         except Refused as refusal:
             results[name] = _NOTHING | {"refused": str(refusal)}

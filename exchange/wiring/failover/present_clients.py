@@ -15,9 +15,11 @@ from typing import Final
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.exchange.config import settings
 from replicated_exchange.exchange.config.errors import several
-from replicated_exchange.exchange.config.file import FILE_NAME, Config
+from replicated_exchange.exchange.config.file import FILE_NAME, Config, change_mark
 from replicated_exchange.exchange.config.process_table import Process
 from replicated_exchange.exchange.pairs import consent_path, consent_text
+from replicated_exchange.exchange.wiring.granted_clients import Grant, has_roles
+from replicated_exchange.gateway import grants
 from replicated_exchange.gateway.control import Refused
 from replicated_exchange.gateway.fix.drop_copy_scope import unasked_problem
 from replicated_exchange.gateway.fix.session_layer.settings import FixGatewaySettings
@@ -42,6 +44,8 @@ class PresentClients:
         self._read_at, self._read_s = self._file_mark(), float("-inf")
         self._refusal = ""
         self._agreed: tuple[Logins, bool] | None = None
+        self._grant = Grant(config, process) if has_roles(config) else None
+        self._asked_s, self._asked_beside = float("-inf"), self._own
 
     async def problem(
         self,
@@ -56,6 +60,7 @@ class PresentClients:
         is_due = differs and system.monotonic() - self._read_s > _AGAIN_S
         if is_due or self._file_mark() != self._read_at:
             await self._read()
+        await self._follow_grant(logged)
         if logged is None or not self.settings.has_spare:
             return ""
         agrees = logged.by_client == self._own.by_client
@@ -74,6 +79,19 @@ class PresentClients:
             return ""
         return self._difference_text(logged)
 
+    async def _follow_grant(self, logged: Logins | None) -> None:
+        """Leave out the sessions that lack their grant, as the process that serves does."""
+        if self._grant is None:
+            return
+        is_new = self._asked_s < self._read_s or self._asked_beside != (logged or self._own)
+        is_late = system.monotonic() - self._asked_s > grants.AGAIN_S
+        is_open = bool(self.settings.waiting) or not self._grant.is_known
+        if is_new or (is_late and is_open):
+            self.settings = await self._grant.narrow(self.settings)
+            own = Logins.of(self.settings.sessions.values())
+            self._own, self._asked_beside = own, logged or own
+            self._asked_s = system.monotonic()
+
     def _difference_text(self, logged: Logins) -> str:
         unusable = f"is unusable ({self._refusal}), and the one before it " * bool(self._refusal)
         return (
@@ -83,11 +101,10 @@ class PresentClients:
             f"{consent_text(self._process)}"
         )
 
-    def _file_mark(self) -> tuple[int, int] | None:
+    def _file_mark(self) -> tuple[int, ...] | None:
         with suppress(OSError):
             if self._config.source is not None:
-                found = self._config.source.stat()
-                return found.st_ctime_ns, found.st_size
+                return change_mark(self._config.source)
         return None
 
     async def _read(self) -> None:
@@ -100,7 +117,7 @@ class PresentClients:
             self._refusal = str(refused)
         else:
             self.settings = dataclasses.replace(
-                self.settings, sessions=now.sessions, elsewhere=now.elsewhere
+                self.settings, sessions=now.sessions, elsewhere=now.elsewhere, waiting={}
             )
             self._own, self._refusal = Logins.of(now.sessions.values()), ""
         self._read_at, self._read_s = mark, system.monotonic()
