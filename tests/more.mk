@@ -142,7 +142,7 @@ bench-surveillance: $(VENV)/.runtime  ## speed and memory of surveillance while 
 # One after the other, because the pages of a busy machine show warnings.
 pictures:  ## take all PNG pictures of the manual again: 20 minutes (BARS=NVDA.csv)
 	@$(MAKE) --no-print-directory -j1 backtest-pictures statement-picture compliance-picture \
-	  page-pictures trading-pictures operations-picture top-picture
+	  page-pictures trading-pictures operations-picture top-picture drill-picture
 
 # NVDA.csv is a copy of datas/nvda-1999-2014.txt in github.com/mementum/backtrader.
 backtest-pictures: $(VENV)/.test  ## draw the manual's two plots of backtests (BARS=NVDA.csv)
@@ -164,6 +164,9 @@ top-picture: $(VENV)/.test  ## take the manual's picture of `exchange top`
 
 operations-picture: $(VENV)/.browser  ## take the manual's picture of the operations page: 5 minutes
 	$(BIN)/python tests/take_operations_picture.py
+
+drill-picture: $(VENV)/.browser  ## take the manual's picture of the page of a drill
+	$(BIN)/python tests/take_drill_picture.py
 
 compliance-picture: $(VENV)/.browser  ## take the manual's picture of an alert
 	$(BIN)/python tests/take_compliance_picture.py

@@ -206,10 +206,9 @@ def _tell(line: str) -> None:
 
 
 def _report(result: Result) -> None:
-    facts, own = result.facts(), [each.comp_id for each in result.ledgers]
+    facts = result.facts()
     lines = [line for each in result.checks for line in each.lines()]
-    others = [each for each in facts["sessions"] if each["session"] not in own]
-    tables = [Table("other sessions during the drill", others)] if others else []
+    tables = [Table("other sessions today", facts["sessions"])] if facts["sessions"] else []
     report(facts, *lines, *tables, result.verdict())
 
 

@@ -5,12 +5,11 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from replicated_exchange.harness.drill.tape import Print
 from replicated_exchange.harness.trading.ledger import Ledger
-from replicated_exchange.harness.trading.reconcile import check_log, fills
+from replicated_exchange.harness.trading.reconcile import check_log, check_sessions, fills
 from replicated_exchange.oms.price import format_price
 
 
@@ -33,24 +32,35 @@ class StoredOrder(NamedTuple):
     open: int
 
 
-@dataclass
-class SessionTotals:
-    """What the store has of a session, for a comparison with the books of its own engine."""
+class SessionTotals(NamedTuple):
+    """A session's trade date in the store, for a comparison with the books of its own engine."""
 
-    accepted: int = 0
-    rejected: int = 0
-    fills: int = 0
-    bought: int = 0
-    sold: int = 0
+    accepted: int
+    rejected: int
+    fills: int
+    bought: int
+    sold: int
 
 
-@dataclass
-class Stored:
-    """The store's records of the drill's time: all trades, and the drill's own orders."""
+class Stored(NamedTuple):
+    """The store's records of the drill's time: all trades, the drill's own orders, and the totals
+    of the other sessions that were active."""
 
-    trades: list[StoredTrade] = field(default_factory=list)
-    orders: list[StoredOrder] = field(default_factory=list)
-    totals: dict[str, SessionTotals] = field(default_factory=dict)
+    trades: list[StoredTrade]
+    orders: list[StoredOrder]
+    totals: dict[str, SessionTotals]
+
+
+def check_answers(ledgers: Sequence[Ledger]) -> list[str]:
+    """Each request has one answer, and the quantities add up. A doubled fill comes first, because
+    it explains the wrong quantities that follow it."""
+    doubled = [
+        _about_fill(ledger, fill, "was reported twice")
+        for ledger in ledgers
+        for fill, times in _reported_fills(ledger).items()
+        if times > 1
+    ]
+    return doubled + check_sessions(ledgers)
 
 
 def check_feed(
@@ -100,29 +110,23 @@ def check_store_against_feed(trades: Iterable[StoredTrade], prints: Sequence[Pri
 
 
 def _check_fills(ledger: Ledger, trades: Iterable[StoredTrade]) -> list[str]:
-    reported = Counter(
-        (number, side.last_qty, side.last_price)
-        for number, sides in fills([ledger]).items()
-        for side in sides
-    )
-    kept = Counter(
-        (trade.match_number, trade.shares, trade.price)
-        for trade in trades
-        for session in (trade.buyer, trade.seller)
-        if session == ledger.comp_id
-    )
-    problems = []
-    for fill in sorted(reported.keys() | kept.keys()):
-        number, shares, price = fill
-        if reported[fill] < kept[fill]:
-            what = "was never reported"
-        elif reported[fill] > kept[fill]:
-            what = "was reported twice" if kept[fill] else "was reported, but is not in the store"
-        else:
-            continue
-        terms = _terms(shares, price)
-        problems.append(f"{ledger.comp_id}: the fill of {terms} in match {number} {what}")
-    return problems
+    reported = _reported_fills(ledger).keys()
+    own = (each for each in trades if ledger.comp_id in (each.buyer, each.seller))
+    kept = {Print(each.match_number, each.shares, each.price) for each in own}
+    return [
+        _about_fill(ledger, fill, "was never reported" if fill in kept else "is not in the store")
+        for fill in sorted(kept ^ reported)
+    ]
+
+
+def _reported_fills(ledger: Ledger) -> Counter[Print]:
+    reports = (side for sides in fills([ledger]).values() for side in sides)
+    return Counter(Print(each.match_number, each.last_qty, each.last_price) for each in reports)
+
+
+def _about_fill(ledger: Ledger, fill: Print, what: str) -> str:
+    terms = _terms(fill.shares, fill.price or 0)
+    return f"{ledger.comp_id}: the fill of {terms} in match {fill.match_number} {what}"
 
 
 def _check_ends(ledger: Ledger, orders: Iterable[StoredOrder]) -> list[str]:

@@ -48,12 +48,8 @@ class Incident:
         """What has happened, for one line of output."""
         if self.problem or self.new is None or self.pause_ms is None:
             return self.problem or f"{self.description}; the drill was interrupted"
-        leaders = f"leader {self.old.node} (term {self.old.term})"
-        if self.new == self.old:
-            leaders += " stayed"
-        else:
-            leaders += f" -> {self.new.node} (term {self.new.term})"
-        return f"{self.description}: {leaders}, pause {self.pause_ms:,.0f} ms"
+        leaders = " -> ".join(f"{each.node} (term {each.term})" for each in (self.old, self.new))
+        return f"{self.description}: leader {leaders}, pause {self.pause_ms:,.0f} ms"
 
 
 class _Plan(NamedTuple):

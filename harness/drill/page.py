@@ -202,12 +202,9 @@ def _tables(result: Result) -> Iterator[str]:
         ],
     )
     yield _table(
-        "All sessions in the store during the drill",
+        "Other active sessions: their totals of the day",
         ("session", "accepted orders", "rejected orders", "fills", "bought", "sold"),
-        [
-            (name, each.accepted, each.rejected, each.fills, each.bought, each.sold)
-            for name, each in result.totals.items()
-        ],
+        [(name, *each) for name, each in result.totals.items()],
     )
 
 

@@ -88,5 +88,5 @@ class Result:
             "faults": [self.fault_facts(each) for each in self.incidents],
             "elections": [asdict(each) for each in self.elections],
             "checks": [each._asdict() for each in self.checks],
-            "sessions": [{"session": name, **asdict(each)} for name, each in self.totals.items()],
+            "sessions": [{"session": name, **each._asdict()} for name, each in self.totals.items()],
         }

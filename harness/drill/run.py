@@ -19,7 +19,7 @@ from replicated_exchange.exchange.config.process_table import FIX
 from replicated_exchange.exchange.elections import recent_elections
 from replicated_exchange.exchange.http_client import CONNECT_ERRORS
 from replicated_exchange.exchange.nodes import Nodes
-from replicated_exchange.exchange.output import counted, joined
+from replicated_exchange.exchange.output import counted, joined, listed
 from replicated_exchange.harness.drill import checks
 from replicated_exchange.harness.drill.control import Control
 from replicated_exchange.harness.drill.faults import EFFECT_S, Faults, until
@@ -33,18 +33,23 @@ from replicated_exchange.harness.drill.observer import ClusterObserver
 from replicated_exchange.harness.drill.result import Check, Result
 from replicated_exchange.harness.drill.store import read_store
 from replicated_exchange.harness.drill.tape import Print, Tape, next_message_number
-from replicated_exchange.harness.trading.reconcile import check_hashes, check_sessions, fills
+from replicated_exchange.harness.trading.reconcile import check_hashes, fills
 from replicated_exchange.oms.events import TradingState
 from replicated_exchange.oms.queries import catalog
 from replicated_exchange.play.entries import Login, Obstacle
 from replicated_exchange.play.market import Market
-from replicated_exchange.play.members import Wishes, choose
+from replicated_exchange.play.members import Wishes, choose, connected_sessions
 from replicated_exchange.posttrade.consumer import Unavailable
 
 _CALM_S: Final = 1.5
 """Trading without a fault, before each fault and after the last one."""
 _SETTLE_S: Final = 30.0
 """For the last answers, and for the last messages of the feed."""
+_RECONNECT_S: Final = 35.0
+"""QuickFIX connects again after 30 s by default."""
+_DISCONNECTING: Final = ("gateway", "two-nodes")
+"""A gateway with a spare also closes its connections in an outage."""
+_POLL_S: Final = 0.2
 _AWAY: Final = (admin.Unreachable, admin.NoQuorum)
 
 
@@ -127,8 +132,11 @@ class ClusterDrill:
                 gateway = await self._serving_gateway()
                 if not await until(self._observer.is_whole, EFFECT_S) or self.stop.is_set():
                     break
+                sessions = await connected_sessions(self._config, "fix")
                 result.incidents.append(await self._faults.cause(fault, control, gateway))
                 self._tell(result.incidents[-1].sentence())
+                if fault in _DISCONNECTING:
+                    await self._wait_for_logons(sessions)
                 await wait_at_most(self.stop, _CALM_S)
             problems = [each.problem for each in result.incidents if each.problem]
             result.is_interrupted = self.stop.is_set()
@@ -219,6 +227,17 @@ class ClusterDrill:
         serving = min(reasons, key=reasons.__getitem__)
         return f"{FOLDER_PREFIX}{config.partition}/{serving}" if config.partitions else serving
 
+    async def _wait_for_logons(self, sessions: set[str]) -> None:
+        """Let the engines of others return, so that the store gets the orders that they resend."""
+        deadline_s = system.monotonic() + _RECONNECT_S
+        while absent := sessions - await connected_sessions(self._config, "fix"):
+            if await wait_at_most(self.stop, _POLL_S):
+                return
+            if system.monotonic() > deadline_s:
+                names = listed(sorted(absent))
+                self._tell(f"not logged on again within {_RECONNECT_S:g} s: {names}")
+                return
+
     async def _cancel_all(self) -> None:
         """Raises Unreachable and NoQuorum."""
         await until(self._is_answered, _SETTLE_S)
@@ -248,7 +267,8 @@ class ClusterDrill:
         summary = f"{requests:,} requests, each answered once"
         if refused := sum(len(each.refused) for each in self._ledgers):
             summary += f"; {refused:,} more refused during outages"
-        result.checks.append(Check("answers", summary, check_sessions(self._ledgers)))
+        problems = checks.check_answers(self._ledgers)
+        result.checks.append(Check("answers", summary, problems))
         feed = await self._check_feed(tape)
         prints = list(tape.prints)
         nodes, event_seq = await self._check_nodes(needs_all_nodes)
@@ -270,7 +290,7 @@ class ClusterDrill:
             has_all = bool(tape.prints) and tape.prints[-1].match_number >= last_match
             if (has_all and not receiver.missing) or system.monotonic() > deadline_s:
                 break
-            await asyncio.sleep(0.1)
+            await asyncio.sleep(_POLL_S)
         reached = receiver.next_sequence_number
         summary = f"{reached - tape.start_at:,} messages without a gap"
         if receiver.counters.filled:

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from collections import defaultdict
+from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import closing
 from typing import Any, Final
 
 from replicated_exchange.cluster.machine import system
+from replicated_exchange.exchange.commands.dates import local_calendar
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.records.store_reader import StoreReader
 from replicated_exchange.harness.drill.checks import (
@@ -19,6 +20,12 @@ from replicated_exchange.harness.drill.checks import (
 from replicated_exchange.posttrade.consumer import Unavailable
 from replicated_exchange.posttrade.reports.lists import ORDER_COLUMNS, TRADE_COLUMNS
 from replicated_exchange.posttrade.reports.selection import Selection
+from replicated_exchange.posttrade.reports.sums import (
+    FILL_RATE_COLUMNS,
+    VOLUME_COLUMNS,
+    group_columns,
+)
+from replicated_exchange.posttrade.tables import Column
 
 CATCH_UP_S: Final = 60.0
 _AGAIN_S: Final = 0.2
@@ -29,28 +36,55 @@ def read_store(config: Config, from_ns: int, event_seq: int, prefixes: Mapping[s
     start of the ClOrdIDs of each session of the drill. This blocks. Raises Unavailable."""
     reader = StoreReader(config, patience_s=CATCH_UP_S)
     _wait_for(reader, event_seq)
-    stored, totals = Stored(), defaultdict[str, SessionTotals](SessionTotals)
-    for row in _rows(reader, "trades", TRADE_COLUMNS, Selection(from_ns, status="all")):
-        shares, buyer, seller = row["quantity"], row["buy_session"], row["sell_session"]
-        is_in_auction = row["aggressor"] is None
-        stored.trades.append(
-            StoredTrade(row["match_number"], shares, row["price"], buyer, seller, is_in_auction)
+    trades = [
+        StoredTrade(
+            match_number=row["match_number"],
+            shares=row["quantity"],
+            price=row["price"],
+            buyer=row["buy_session"],
+            seller=row["sell_session"],
+            is_in_auction=row["aggressor"] is None,
         )
-        totals[buyer].fills += 1
-        totals[buyer].bought += shares
-        totals[seller].fills += 1
-        totals[seller].sold += shares
-    for row in _rows(reader, "orders", ORDER_COLUMNS, Selection(from_ns)):
-        session, name = row["session"], row["first_name"]
-        if row["order_id"] is None:
-            totals[session].rejected += 1
-            continue
-        totals[session].accepted += 1
-        if session in prefixes and name.startswith(prefixes[session]):
-            order = StoredOrder(session, name, row["order_id"], row["filled"], row["open"])
-            stored.orders.append(order)
-    stored.totals = dict(sorted(totals.items()))
-    return stored
+        for row in _rows(reader, "trades", TRADE_COLUMNS, Selection(from_ns, status="all"))
+    ]
+    orders = [
+        StoredOrder(session, row["first_name"], row["order_id"], row["filled"], row["open"])
+        for session, prefix in prefixes.items()
+        for row in _rows(reader, "orders", ORDER_COLUMNS, Selection(from_ns, session=session))
+        if row["order_id"] is not None and row["first_name"].startswith(prefix)
+    ]
+    active = {session for each in trades for session in (each.buyer, each.seller)}
+    active.update(_sums(reader, "fill_rate", FILL_RATE_COLUMNS, from_ns))
+    calendar = local_calendar(config)
+    day_ns, _ = calendar.bounds(calendar.date_of(from_ns))
+    return Stored(trades, orders, _totals(reader, day_ns, sorted(active - prefixes.keys())))
+
+
+def _totals(reader: StoreReader, from_ns: int, sessions: Sequence[str]) -> dict[str, SessionTotals]:
+    if not sessions:
+        return {}
+    entered = _sums(reader, "fill_rate", FILL_RATE_COLUMNS, from_ns)
+    traded = _sums(reader, "volume", VOLUME_COLUMNS, from_ns)
+    totals = {}
+    for session in sessions:
+        orders, trades = Counter(entered.get(session)), Counter(traded.get(session))
+        totals[session] = SessionTotals(
+            accepted=orders["orders"] - orders["rejected"],
+            rejected=orders["rejected"],
+            fills=trades["trades"],
+            bought=trades["bought"],
+            sold=trades["sold"],
+        )
+    return totals
+
+
+def _sums(
+    reader: StoreReader, question: str, columns: Sequence[Column], from_ns: int
+) -> dict[str, dict[str, Any]]:
+    """The rows of a report by session."""
+    columns = [*group_columns(["session"]), *columns]
+    rows = _rows(reader, question, columns, Selection(from_ns), by=["session"], time_zone="UTC")
+    return {row["session"]: row for row in rows}
 
 
 def _wait_for(reader: StoreReader, event_seq: int) -> None:
@@ -70,10 +104,10 @@ def _wait_for(reader: StoreReader, event_seq: int) -> None:
 
 
 def _rows(
-    reader: StoreReader, question: str, columns: Sequence[Any], selection: Selection
+    reader: StoreReader, question: str, columns: Sequence[Column], selection: Selection, **more: Any
 ) -> Iterator[dict[str, Any]]:
     names = [each.name for each in columns]
-    with closing(reader.answer(question, {"selection": selection})) as items:
+    with closing(reader.answer(question, {"selection": selection, **more})) as items:
         next(items)  # the state of the store
         for row in items:
             yield dict(zip(names, row, strict=True))

@@ -124,7 +124,7 @@ async def _examine(
     statuses = [
         row for row in await market.ask(catalog.STATUSES) if row["symbol"] in ("", *symbols)
     ]
-    connected = await _connected(market.config, entry)
+    connected = await connected_sessions(market.config, entry)
     found = {}
     for name, client in clients.items():
         if name not in accounts:
@@ -160,7 +160,7 @@ def _stop_of(market: Market, statuses: Iterable[answers.Status], parties: dict[s
     return ""
 
 
-async def _connected(config: Config, entry: str) -> set[str]:
+async def connected_sessions(config: Config, entry: str) -> set[str]:
     """The sessions in use, as far as the pages of the gateways can be reached from here."""
 
     async def at(address: Any) -> list[str]:

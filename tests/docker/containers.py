@@ -1,8 +1,9 @@
-"""The containers of docker-compose.yml, and the faults that Docker can do to them."""
+"""The containers of docker-compose.yml."""
 
 from __future__ import annotations
 
 import json
+import os
 import shutil
 import subprocess
 from pathlib import Path
@@ -112,6 +113,17 @@ class Containers:
         line = ("docker", "exec", self.container(service), "sh", "-c", script, folder)
         return subprocess.run(line, capture_output=True, check=False).returncode == 0
 
+    @property
+    def environment(self) -> dict[str, str]:
+        """That of a shell in which deploy/drill finds these containers."""
+        return os.environ | {"COMPOSE_PROJECT_NAME": self._project}
+
+    def kill(self, service: str) -> None:
+        run("docker", "kill", self.container(service))
+
+    def start_again(self, service: str) -> None:
+        run("docker", "start", self.container(service))
+
     def stop(self, *services: str) -> None:
         """SIGTERM, and wait."""
         run(*self.compose, "stop", *services, timeout_s=120.0)
@@ -119,47 +131,3 @@ class Containers:
     def copy_data(self, service: str, target: Path) -> None:
         """Copy what is below /data in a (stopped) container."""
         run("docker", "cp", f"{self.container(service)}:/data/.", str(target))
-
-
-class Killed:
-    """`docker kill` (SIGKILL), later `docker start`."""
-
-    @staticmethod
-    def break_it(containers: Containers, service: str) -> None:
-        run("docker", "kill", "-s", "KILL", containers.container(service))
-
-    @staticmethod
-    def repair(containers: Containers, service: str) -> None:
-        run("docker", "start", containers.container(service))
-
-
-class Paused:
-    """`docker pause`: the process hangs, its connections stay; later `docker unpause`."""
-
-    @staticmethod
-    def break_it(containers: Containers, service: str) -> None:
-        run("docker", "pause", containers.container(service))
-
-    @staticmethod
-    def repair(containers: Containers, service: str) -> None:
-        run("docker", "unpause", containers.container(service))
-
-
-class CutOff:
-    """`docker network disconnect`: no packet gets through; later `docker network connect`."""
-
-    @staticmethod
-    def break_it(containers: Containers, service: str) -> None:
-        run("docker", "network", "disconnect", containers.network, containers.container(service))
-
-    @staticmethod
-    def repair(containers: Containers, service: str) -> None:
-        run(
-            "docker",
-            "network",
-            "connect",
-            "--alias",
-            service,
-            containers.network,
-            containers.container(service),
-        )

@@ -1,32 +1,28 @@
-"""Real containers: a live FIX client on the host while the leader's container is broken."""
+"""Real containers: what the Compose file promises, and the drill beside FIX clients on the host."""
 
 from __future__ import annotations
 
 import asyncio
+import json
 import os
+import re
 import shutil
+import signal
 import socket
-import time
-from bisect import bisect_left
+import subprocess
+import sys
+from collections import Counter
 from collections.abc import Iterator
-from contextlib import aclosing, closing
-from itertools import pairwise
+from contextlib import AsyncExitStack, aclosing, closing, suppress
+from functools import partial
 from pathlib import Path
 from typing import Any
 
 import pytest
-from containers import (
-    NODES,
-    Containers,
-    CutOff,
-    Killed,
-    Paused,
-    compose_command,
-    engine_is_there,
-    run,
-)
+from containers import NODES, Containers, compose_command, engine_is_there, run
 from support.guide_reader import GUIDES, ROOT, Reader
 
+from replicated_exchange.clients.fix_client import new_order_single
 from replicated_exchange.cluster.settings import Address
 from replicated_exchange.cluster.tools import admin
 from replicated_exchange.cluster.tools.admin import Unreachable
@@ -38,7 +34,6 @@ from replicated_exchange.harness.deadlines import scaled
 from replicated_exchange.harness.fix_subscriber import FixSubscriber, subscription
 from replicated_exchange.harness.local import LocalExchangeError, wait_for
 from replicated_exchange.harness.report import settle
-from replicated_exchange.harness.trading.ledger import first_answer_after
 from replicated_exchange.harness.trading.reconcile import (
     check_log,
     check_sessions,
@@ -50,6 +45,9 @@ from replicated_exchange.marketdata.depth import MarketDepth
 from replicated_exchange.marketdata.glimpse import snapshot_messages
 from replicated_exchange.marketdata.glimpse_client import fetch_snapshot
 from replicated_exchange.marketdata.stream_client import read_stream
+
+sys.path.append(str(ROOT / "tests/interop"))
+from fix_quickfix import FixVersion, QuickFixJ
 
 pytestmark = [
     pytest.mark.docker,
@@ -64,7 +62,6 @@ LONGEST_GAP_S = 2.0
 SERVICES = (*NODES, "gateway-fix", "gateway-ouch", "gateway-market-data", "marketdata", "posttrade")
 CLIENTS = 4
 PRICES = {symbol: price * 10_000 for symbol, price in SAMPLE_PRICES.items()}
-FAULTS = {"killed": Killed, "paused": Paused, "cut off from the network": CutOff}
 
 
 @pytest.fixture(scope="module")
@@ -107,50 +104,40 @@ async def wait_until_whole(timeout_s: float = 30.0) -> dict[int, dict[str, Any]]
     return found
 
 
-async def longest_silence_s(traders: list[Trader], fault_ns: int, broken_ns: int) -> float:
-    """For how long nobody heard anything, from before the fault until a request that was sent after
-    it is answered. How long Docker's own command took does not count."""
-    ledgers = [trader.ledger for trader in traders]
-    answered_ns = await wait_for(
-        lambda: first_answer_after(ledgers, broken_ns), "a new order is acknowledged", 15.0
+async def start_drill(containers: Containers, *words: str) -> asyncio.subprocess.Process:
+    """In a process group of its own, as a terminal would start it."""
+    return await asyncio.create_subprocess_exec(
+        *(ROOT / "deploy/drill", *words),
+        cwd=ROOT,
+        env=containers.environment,
+        stdin=subprocess.PIPE,
+        stdout=subprocess.PIPE,
+        stderr=subprocess.PIPE,
+        start_new_session=True,
     )
-    answers_ns = sorted(report.received_ns for ledger in ledgers for report in ledger.reports)
-    first = bisect_left(answers_ns, fault_ns) - 1
-    last = bisect_left(answers_ns, answered_ns)
-    return max(after - before for before, after in pairwise(answers_ns[first : last + 1])) / 1e9
 
 
-async def break_leaders(containers: Containers) -> tuple[list[Trader], dict[str, float]]:
-    """Trade from the host; each fault in turn hits whoever leads. Returns the gaps in seconds."""
-    await wait_for_leader()
-    traders = [
-        Trader(f"CLIENT{number}", FIX, 7, ("AAPL", "MSFT", "NVDA"), rate_per_s=50.0, middles=PRICES)
-        for number in range(1, CLIENTS + 1)
-    ]
-    for trader in traders:
-        await trader.start()
-    await wait_for(
-        lambda: all(trader.ledger.reports for trader in traders), "everybody trades", 15.0
+def states(containers: Containers) -> set[str]:
+    """The states of all containers, each with the number of its networks."""
+    template = "{{.State.Status}}/{{len .NetworkSettings.Networks}}"
+    return set(
+        run("docker", "inspect", "-f", template, *map(containers.container, SERVICES)).split()
     )
-    gaps_s = {}
-    for name, fault in FAULTS.items():
-        service = f"node{await wait_for_leader()}"
-        loop = asyncio.get_running_loop()
-        # The fault takes effect somewhere within the command.
-        fault_ns = time.perf_counter_ns()
-        await loop.run_in_executor(None, fault.break_it, containers, service)
-        broken_ns = time.perf_counter_ns()
-        gaps_s[name] = await longest_silence_s(traders, fault_ns, broken_ns)
-        await loop.run_in_executor(None, fault.repair, containers, service)
-        await wait_until_whole()
-    for trader in traders:
-        await trader.stop_trading()
-    await settle([trader.ledger for trader in traders])
-    return traders, gaps_s
+
+
+async def trade_until_disconnected(engine: QuickFixJ) -> list[str]:
+    """Buy and sell in turn until the drill kills the gateway. Returns the ClOrdIDs."""
+    names: list[str] = []
+    while engine.is_logged_on and engine.logons == 1:
+        names.append(f"own-{len(names)}")
+        side, quantity = "12"[len(names) % 2], 1 + len(names) % 3
+        engine.send("D", new_order_single(names[-1], "ACME", side, quantity, "12.50"))
+        await asyncio.sleep(0.05)
+    return names
 
 
 async def follow_feed(depth: MarketDepth) -> None:
-    """Keep books on the host, which no multicast reaches, until canceled."""
+    """Keep books on the host, from the feed over TCP, until canceled."""
     async with aclosing(read_stream(ITCH, "GLIMPS", "password", start_at=1)) as stream:
         async for number, message in stream:
             assert number == depth.next_sequence_number
@@ -169,26 +156,46 @@ async def has_the_books_of_glimpse(depth: MarketDepth, following: asyncio.Task[N
     assert ours, "orders are left in the books"
 
 
-async def run_story(containers: Containers) -> tuple[list[Trader], dict[str, float], Any]:
-    try:
-        await wait_for(lambda: is_ready(BOOKS), "market data is ready", 30.0, poll_s=0.2)
-        depth = MarketDepth()
-        following = asyncio.create_task(follow_feed(depth))
-        traders, gaps_s = await break_leaders(containers)
-        await has_the_books_of_glimpse(depth, following)
-        following.cancel()
-        status = await get_json(BOOKS, "/status")
+async def drill_beside_members(
+    containers: Containers, engine: QuickFixJ, page: Path
+) -> tuple[Any, list[Trader], list[str]]:
+    """The whole drill, while clients on the host trade and follow the feed. Returns its JSON, the
+    traders, and the ClOrdIDs of the engine."""
+    await wait_for(lambda: is_ready(BOOKS), "market data is ready", 30.0, poll_s=0.2)
+    await wait_until_whole()
+    depth, symbols = MarketDepth(), ("AAPL", "MSFT", "NVDA")
+    following = asyncio.create_task(follow_feed(depth))
+    traders = [
+        Trader(f"CLIENT{number}", FIX, 7, symbols, rate_per_s=25.0, middles=PRICES)
+        for number in range(1, CLIENTS + 1)
+    ]
+    async with AsyncExitStack() as stack:
+        for member in (engine, *traders):
+            stack.push_async_callback(member.stop)
+            await member.start()
+        trading = asyncio.create_task(trade_until_disconnected(engine))
+        drill = await start_drill(containers, "--json", "--page", str(page))
+        out, errors = await asyncio.wait_for(drill.communicate(b"y\n"), scaled(600))
+        assert drill.returncode == 0, f"{out.decode()}{errors.decode()}{containers.logs()}"
         for trader in traders:
-            await trader.stop()
-    except LocalExchangeError as error:
-        raise AssertionError(f"{error}\n{containers.logs()}") from error
-    return traders, gaps_s, status
+            await trader.stop_trading()
+        await settle([trader.ledger for trader in traders])
+        names = await trading
+    await has_the_books_of_glimpse(depth, following)
+    following.cancel()
+    return json.loads(out), traders, names
 
 
 def test_the_exchange_takes_orders_as_soon_as_up_returns(containers: Containers) -> None:
     """It comes first, and waits for nothing."""
     containers.exchange("cli", "status")
     check("http://127.0.0.1:9201/readyz", scaled(2))
+
+
+def test_a_healthy_start_logs_no_warning(containers: Containers) -> None:
+    """It comes before the tests that cause warnings."""
+    lines = run(*containers.compose, "logs", "--no-color").splitlines()
+    assert [line for line in lines if re.search("WARNING|ERROR|CRITICAL", line)] == []
 
 
 def test_no_container_has_an_anonymous_volume(containers: Containers) -> None:
@@ -351,19 +358,118 @@ def test_every_container_becomes_healthy(containers: Containers) -> None:
     assert noted == ["/data/run", "http://127.0.0.1:7201/healthz"]
 
 
-def test_trading_goes_on_while_the_leader_is_killed_paused_and_cut_off(
+def test_market_data_hears_the_feed_again_after_a_network_cut(containers: Containers) -> None:
+    services = {"marketdata": 8081, "gateway-market-data": 9204}
+    for service in services:
+        on = containers.network, containers.container(service)
+        run("docker", "network", "disconnect", *on)
+        run("docker", "network", "connect", "--alias", service, *on)
+
+    async def hears_again() -> None:
+        before = (await wait_for(status_of_books, "market data answers", 30.0))["lines"]
+
+        async def has_heard_more() -> bool:
+            lines = (await get_json(BOOKS, "/status"))["lines"]
+            return all(lines[name]["datagrams"] > before[name]["datagrams"] + 1 for name in "AB")
+
+        await wait_for(has_heard_more, "both lines are heard again", 30.0, poll_s=0.2)
+        for port in services.values():
+            await wait_for(partial(is_ready, Address("127.0.0.1", port)), f"{port} is ready", 30.0)
+
+    async def status_of_books() -> Any:
+        with suppress(OSError):
+            return await get_json(BOOKS, "/status")
+
+    asyncio.run(hears_again())
+
+
+@pytest.mark.parametrize(("fault", "state"), [("freeze", "paused/1"), ("cut", "running/0")])
+def test_ctrl_c_in_the_drill_leaves_all_running(
+    containers: Containers, fault: str, state: str
+) -> None:
+    async def interrupt() -> tuple[int | None, str]:
+        await wait_until_whole()
+        drill = await start_drill(containers, "--yes", *["--fault", fault] * 3)
+        await wait_for(lambda: state in states(containers), f"a container is {state}", 60.0)
+        os.killpg(drill.pid, signal.SIGINT)
+        out, errors = await drill.communicate()
+        return drill.returncode, out.decode() + errors.decode()
+
+    code, output = asyncio.run(interrupt())
+    assert (code, "INTERRUPTED: all processes run again" in output) == (130, True), output
+    assert states(containers) == {"running/1"}
+
+
+@pytest.mark.parametrize(
+    ("words", "answer", "code", "sentence"),
+    [
+        ("", b"", 1, "there is no terminal: add --yes"),
+        ("", b"n\n", 1, "nothing was broken"),
+        ("--fault none", b"", 2, "'none' is not one of 'kill'"),
+        ("--page /no/folder/x.html", b"", 2, "cannot be written: choose another file"),
+    ],
+)
+def test_the_drill_refuses(
+    containers: Containers, words: str, answer: bytes, code: int, sentence: str
+) -> None:
+    async def refused() -> tuple[int | None, str]:
+        drill = await start_drill(containers, *words.split())
+        _, errors = await drill.communicate(answer)
+        return drill.returncode, errors.decode()
+
+    found, errors = asyncio.run(refused())
+    assert (found, sentence in errors) == (code, True), errors
+
+
+def test_the_drill_says_where_it_runs(containers: Containers) -> None:
+    def errors_of(*line: str, **environment: str) -> str:
+        options: dict[str, Any] = {"cwd": ROOT, "env": os.environ | environment, "text": True}
+        return subprocess.run(line, capture_output=True, check=False, **options).stderr
+
+    inside = "docker", "exec", containers.container("cli"), "exchange", "cluster", "drill", "--yes"
+    assert "run deploy/drill on their host" in errors_of(*inside)
+    assert "docker compose up -d --wait" in errors_of("deploy/drill", COMPOSE_PROJECT_NAME="none")
+    ids = run(*containers.compose, "ps", "--all", "--quiet").split()
+    assert "docker.sock" not in run("docker", "inspect", "-f", "{{.Mounts}}", *ids)
+
+
+def test_a_stock_engine_with_its_own_names_trades_beside_the_whole_drill(
     containers: Containers, tmp_path: Path
 ) -> None:
-    traders, gaps_s, market_data = asyncio.run(run_story(containers))
-    ledgers = [trader.ledger for trader in traders]
+    """The main use, as the README has it."""
+    containers.exchange("cli", "sessions", "add", "MYFIRM")
+    containers.exchange("cli", "instruments", "add", "ACME", "--reference-price", "12.50", "--open")
+    engine = QuickFixJ(FixVersion("FIX.4.4", ()), "MYFIRM", FIX, tmp_path / "engine")
+    page = tmp_path / "a page.html"
+    facts, traders, names = asyncio.run(drill_beside_members(containers, engine, page))
 
-    assert gaps_s.keys() == FAULTS.keys()
-    assert max(gaps_s.values()) <= LONGEST_GAP_S, gaps_s
+    assert facts["verdict"] == "PASSED: nothing was lost or doubled in 6 faults"
+    assert facts["verdict"] in page.read_text()
+    assert max(each["pause_ms"] for each in facts["faults"][:4]) <= 1_000 * LONGEST_GAP_S, facts
+    assert states(containers) == {"running/1"}
+
+    answers = [each for each in engine.heard if each.msg_type == "j" or each.get(150) in ("0", "8")]
+    assert Counter(each.get(11) or each.get(379) for each in answers) == Counter(names)
+    assert (engine.logons, engine.blotter.problems) == (2, [])
+    fills = [each for each in engine.heard if each.get(150) == "F"]
+    books = {
+        "session": "MYFIRM",
+        "accepted": engine.blotter.accepted.total(),
+        "rejected": sum(each.get(150) == "8" for each in answers),
+        "fills": len(fills),
+        "bought": sum(int(each.get(32)) for each in fills if each.get(54) == "1"),
+        "sold": sum(int(each.get(32)) for each in fills if each.get(54) == "2"),
+    }
+    assert books in facts["sessions"], facts["sessions"]
+    assert books["fills"] > 100
+    print(books, facts["seconds"], [each["pause_ms"] for each in facts["faults"]])
+
+    ledgers = [trader.ledger for trader in traders]
     assert check_sessions(ledgers) == []
     assert check_trades(ledgers) == []
     assert lost_and_duplicated(ledgers) == (0, 0)
     assert sum(len(ledger.requests) for ledger in ledgers) > 500
-    assert market_data["lost"] == 0
+    assert asyncio.run(get_json(BOOKS, "/status"))["lost"] == 0
 
     assert containers.exchange("node1", "hash")["equal"] is True
     containers.stop("gateway-fix", "marketdata")
@@ -388,5 +494,6 @@ def test_the_guide(containers: Containers, request: pytest.FixtureRequest) -> No
     reader = Reader(ROOT, rewrites=request.config.getoption("--rewrite"), timeout_s=300.0)
     compose = " ".join(containers.compose)
     reader.replacements = {"docker compose": compose}
+    reader.environment["COMPOSE_PROJECT_NAME"] = containers.environment["COMPOSE_PROJECT_NAME"]
     with closing(reader):
         reader.follow(GUIDES / "operate/docker-compose.md")

@@ -6,7 +6,7 @@ import asyncio
 import os
 
 import pytest
-from containers import Containers, Killed, engine_is_there
+from containers import Containers, engine_is_there
 from support.traders_lab import books_trade, open_orders
 
 from replicated_exchange.cluster.settings import Address
@@ -34,11 +34,11 @@ async def books_are_empty() -> bool:
 async def story(containers: Containers) -> None:
     containers.start_traders()
     await books_trade(BOOKS, SAMPLE_PRICES, timeout_s=120.0)
-    Killed.break_it(containers, f"node{await wait_for(leader, 'a node leads', 60.0, poll_s=0.2)}")
+    containers.kill(f"node{await wait_for(leader, 'a node leads', 60.0, poll_s=0.2)}")
     await books_trade(BOOKS, SAMPLE_PRICES, timeout_s=120.0)
-    Killed.break_it(containers, "traders")
+    containers.kill("traders")
     assert await open_orders(BOOKS) > 0
-    Killed.repair(containers, "traders")
+    containers.start_again("traders")
     await books_trade(BOOKS, SAMPLE_PRICES, timeout_s=120.0)
     containers.stop("traders")
     await wait_for(books_are_empty, "the traders' orders are canceled", 30.0, poll_s=0.2)

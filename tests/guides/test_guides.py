@@ -64,6 +64,11 @@ def test_spares_and_partitions(reader, name):
 
 
 @pytest.mark.long
+def test_drill(reader):
+    reader.follow(GUIDES / "operate/drill.md")
+
+
+@pytest.mark.long
 def test_fix_engine(reader):
     reader.follow(GUIDES / "use/fix-engine.md")
 
