@@ -79,6 +79,8 @@ def problem_with(words, *, is_exact=True):
             is_text = _PLACEHOLDER.search(word) or not is_exact
             return "" if is_text else f"no command {word!r}"
         command = command.commands[word]
+    if rest and (default := getattr(command, "default_command", "")):
+        command = command.commands[default]
     if command.ignore_unknown_options:
         return ""
     options = {

@@ -80,7 +80,7 @@ def sessions() -> None:
     """
 
 
-@config_verb(sessions, "list", "exchange sessions --disconnect CLIENT1")
+@config_verb(sessions, "list", "exchange sessions list --disconnect CLIENT1")
 @click.option("--disconnect", metavar="NAME", help="End the connection of this session.")
 @click.option(
     "--reset", metavar="NAME", help="Restart both sequence numbers of this FIX session at 1."
