@@ -66,6 +66,9 @@ async def test_the_page_lists_and_commands_all_partitions(tmp_path, monkeypatch)
         assert len((await get(lab, "/v1/orders/history?name=o7"))["orders"]) == 2
         assert (await get(lab, "/v1/nodes/2?partition=1"))["partition"]["number"] == 1
         assert (await lab.ask("olga", "GET", "/v1/nodes/2")).status == 422
+        await lab.web.exchange.verb("cluster", "transfer-leader", "--partition", 1)
+        of_each = [await get(lab, f"/v1/consensus?partition={number}") for number in (0, 1)]
+        assert [len(each["elections"]) for each in of_each] == [1, 2]
         assert (await get(lab, "/v1/clearing?partition=1"))["due"][0]["trades"] == 5
         assert "obligations" in await get(lab, "/v1/clearing/obligations?symbol=NVDA")
         assert (await get(lab, "/v1/compliance/alerts?symbol=NVDA", "cleo"))["total"] == 0
