@@ -30,7 +30,7 @@ async def verb(exchange: LocalExchange, *words: object) -> Any:
 def under_load(exchange: LocalExchange, story: Callable[[Drill], Any]) -> Drill:
     drill = Drill(exchange)
     asyncio.run(run_drill(drill, story))
-    assert drill.problems == []
+    assert drill.problems == [], drill.problems
     return drill
 
 
