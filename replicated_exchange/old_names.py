@@ -5,7 +5,7 @@ code of that name wins.
 
 setup.py writes a .pth file that runs this file at each start of Python, without importing the
 package. It must therefore stay small, and import nothing that Python has not loaded by then.
-After `pip install --target` Python reads no .pth file, and a stub for each name imports this one.
+Python reads no .pth file in the folder of pip's `--target`, so stubs there import this module.
 """
 
 import os
