@@ -8,11 +8,13 @@ from __future__ import annotations
 
 import contextlib
 import json
+import os
 import zlib
 from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
+from replicated_exchange.cluster.machine.extras import IN_IMAGE
 from replicated_exchange.cluster.server.small_files import PRIVATE, write_file
 from replicated_exchange.exchange.config.errors import ConfigError, several
 from replicated_exchange.exchange.config.file import FILE_NAME, Config
@@ -29,9 +31,9 @@ OUTDATED: Final = (
 _VERSION: Final = b"SETTINGS 1"
 
 
-def has_other_volumes(config: Config) -> bool:
+def is_cli_container(config: Config) -> bool:
     """Whether this is that container."""
-    return len(data_folders(config)) > 1
+    return IN_IMAGE in os.environ and len(data_folders(config)) > 1
 
 
 def seen_by(config: Config, process: str) -> Config:
@@ -40,11 +42,6 @@ def seen_by(config: Config, process: str) -> Config:
         if (folder / "log" / f"{process}.log").exists():
             return replace(config, data_dir=folder)
     return config
-
-
-def is_in_volume(config: Config, process: str) -> bool:
-    """Whether the process belongs to another container of this host."""
-    return seen_by(config, process) is not config
 
 
 def note_settings(config: Config, process: str) -> None:
@@ -58,7 +55,7 @@ def note_settings(config: Config, process: str) -> None:
 def settings_warnings(config: Config) -> list[str]:
     """A sentence for each group of containers that has started with other settings than the file
     has now."""
-    if config.source is None or not has_other_volumes(config):
+    if config.source is None or not is_cli_container(config):
         return []
     if is_outdated(config.source):
         return [OUTDATED]

@@ -106,7 +106,7 @@ def session(comp_id: str) -> tuple[str, str]:
 def test_an_edit_counts_and_locks_nobody_out_until_it_is_applied(project: Project) -> None:
     project.edit(*session("FIRST"))
     applied = project.cli("config apply")
-    assert ("gateway-fix has added FIRST" in applied, "warning" in applied) == (True, False)
+    assert applied == "new sessions: FIRST\ngateway-fix has added FIRST\n"
     assert "new: 0 filled" in project.order("FIRST")
 
     project.edit(*session("SECOND"))
@@ -139,6 +139,9 @@ def test_added_members_and_changed_settings_outlast_down_and_up(project: Project
     assert warning in project.cli("status")
     assert warning in project.cli("config apply")
 
+    project.cli("backup /backups/monday --include /volumes/node1")
+    project.inside("cli", "rm", "/etc/exchange/added/sessions")
+    assert "back: BANZAI" in project.cli("restore /backups/monday --process added-sessions")
     run(*project.compose, "down", "--timeout", "5", timeout_s=120.0)
     project.start()
     assert "new: 0 filled" in project.order("BANZAI", "NEWCO", "25.00")

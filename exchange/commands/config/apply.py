@@ -69,8 +69,7 @@ from replicated_exchange.exchange.roll.control import SupervisorLink
 from replicated_exchange.exchange.supervision.lifecycle import supervisor_environment
 from replicated_exchange.exchange.volumes import (
     check_present,
-    has_other_volumes,
-    is_in_volume,
+    is_cli_container,
     settings_warnings,
 )
 from replicated_exchange.gateway.control import Refused
@@ -214,8 +213,7 @@ def elsewhere_lines(config: Config, gateways: Reloads, *kinds: ProcessKind) -> l
     host have the same file, and read it when they start or take over. `kinds` selects gateways."""
     local = {*gateways, *waiting_here(config, gateways)}
     others = [name for name in gateways_of(config, *kinds) if name not in local]
-    others = [name for name in others if not is_in_volume(*config.named(name))]
-    if not others:
+    if not others or is_cli_container(config):
         return []
     if config.source and added_sessions.path_in(config.source.resolve().parent).exists():
         files = f"the file and {added_sessions.NAME}, and run `exchange config apply`"
@@ -228,7 +226,7 @@ def _not_applied(config: Config, held: ReplicatedConfiguration) -> list[str]:
     if differ := differences(config, held):
         return ["nothing was applied, but the exchange differs from exchange.toml:", *differ]
     done = "the exchange already has everything in exchange.toml that this command applies"
-    if has_other_volumes(config):  # a warning names the containers that need a restart
+    if is_cli_container(config):  # a warning names the containers that need a restart
         return [done]
     return [f"{done}. The settings of processes need a restart: `exchange cluster roll --all`"]
 

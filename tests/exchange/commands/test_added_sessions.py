@@ -199,6 +199,7 @@ def test_containers_with_other_settings_are_reported(tmp_path, monkeypatch, edit
     source, volume = tmp_path / "exchange.toml", tmp_path / "volume"
     source.write_text("base_port = 0")
     monkeypatch.setenv("EXCHANGE_BACKUP_INCLUDE", str(volume))
+    monkeypatch.setenv(location.IN_IMAGE, "1")
     (volume / "log").mkdir(parents=True)
     (volume / "log/gateway-fix.log").touch()
     inside = replace(load(source), data_dir=volume)
