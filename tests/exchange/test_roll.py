@@ -7,6 +7,7 @@ import asyncio
 import json
 import os
 import pickle
+import re
 import shlex
 import subprocess
 import sys
@@ -392,7 +393,10 @@ def program_of(commit: str, tmp_path: Path) -> Path:
 def initialized_by(program: Path, tmp_path: Path) -> Config:
     init = [program, "init", tmp_path / "exchange", "--base-port", str(free_base_port())]
     subprocess.run(init, check=True, capture_output=True)
-    config = load(tmp_path / "exchange" / "exchange.toml")
+    # The load trades all instruments at 100.00. Beyond the band, it would start auctions.
+    file = tmp_path / "exchange" / "exchange.toml"
+    file.write_text(re.sub(r'(?m)^(reference_price = )"[\d.]+"', r'\1"100.00"', file.read_text()))
+    config = load(file)
     config.data_dir.mkdir(exist_ok=True)
     return config
 
