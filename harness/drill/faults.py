@@ -162,7 +162,8 @@ class Faults:
         await until(is_calm, max(deadline_s - system.monotonic(), EFFECT_S), self._stop)
         incident.description = signs.description()
         if await until(has_resumed, HOLD_S):
-            self._note_result(incident, signs.latest_ns)
+            # A failover may be over before its first sign is seen.
+            self._note_result(incident, incident.begun_ns - _SILENCE_NS, signs.latest_ns)
         else:
             incident.problem = f"{incident.description}, and trading has not resumed"
         incident.ended_ns = signs.latest_ns
@@ -239,15 +240,15 @@ class Faults:
     async def _measure(self, incident: Incident, seen_ns: int) -> None:
         """Wait until trading has resumed. Raises _Interrupted."""
         if await self._until(partial(self._answered_after, seen_ns), EFFECT_S):
-            self._note_result(incident, seen_ns)
+            self._note_result(incident, incident.begun_ns, seen_ns)
         else:
             late = f"trading did not resume within {EFFECT_S:g} s"
             incident.problem = f"{incident.description}, and {late}"
 
-    def _note_result(self, incident: Incident, seen_ns: int) -> None:
+    def _note_result(self, incident: Incident, from_ns: int, seen_ns: int) -> None:
         resumed_ns = first_answer_after(self._ledgers, seen_ns)
         assert resumed_ns is not None, "trading has resumed"
-        silence_ns = longest_silence_ns(self._ledgers, incident.begun_ns, resumed_ns)
+        silence_ns = longest_silence_ns(self._ledgers, from_ns, resumed_ns)
         incident.pause_ms = round(silence_ns / 1e6, 1)
         incident.new = self._observer.leader
 

@@ -361,6 +361,7 @@ MAY_ASK: Final = {
     "check": {"operator"},
     "bootstrap": {"operator"},
     "accept_clock": {"operator"},
+    "ignore": {"operator"},
 }
 MAY_HEAR: Final = {
     # whose events: who gets them

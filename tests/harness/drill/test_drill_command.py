@@ -126,17 +126,24 @@ def test_it_watches_the_faults_and_the_engine_of_the_user(config):
     assert ["CLIENT1", "2", "0", "2", "7", "7"] in [line.split() for line in rest.splitlines()]
 
 
-def test_it_sees_a_frozen_gateway(config):
-    gateway = pids(config)["gateway-fix"]
+@pytest.mark.parametrize(
+    ("process", "sign", "least_ms"),
+    [("gateway-fix", "the answers stopped", 1_900), ("node-{}", "node {} stopped answering", 50)],
+)
+def test_it_sees_the_whole_pause_of_a_frozen_process(config, process, sign, least_ms):
     with started(config, "--watch", first_lines=2) as drill:
-        os.kill(gateway, signal.SIGSTOP)
+        leader = facts_of(config, "status")["leader"]
+        pid = pids(config)[process.format(leader)]
+        os.kill(pid, signal.SIGSTOP)
         try:
             time.sleep(2)  # the length of the fault
         finally:
-            os.kill(gateway, signal.SIGCONT)
-        assert drill.stdout.readline().startswith("the answers stopped: leader ")
+            os.kill(pid, signal.SIGCONT)
+        seen = drill.stdout.readline()
         drill.send_signal(signal.SIGTERM)
         assert drill.wait() == 0
+    assert seen.startswith(f"{sign.format(leader)}: leader "), seen
+    assert int(seen.split()[-2].replace(",", "")) >= least_ms, seen
 
 
 def test_a_watch_without_a_fault_fails(config):
