@@ -95,8 +95,6 @@ def container_text(*, has_spares: bool = False) -> str:
         f"addresses.{key}": hosts if len(hosts) > 1 else hosts[0]
         for key, hosts in addresses.items()
     }
-    if not has_spares:  # for `exchange sim provoke`, which a gateway with a spare cannot have
-        values["fix.test_exchange"] = True
     changes = {key: toml_text(value) for key, value in values.items()}
     return _HEADER + default_text(changes=changes, config=config)
 

@@ -324,6 +324,7 @@ COMMANDS = {
     "sim provoke delay": ("replicated_exchange.exchange.commands.provoke", "Process the next orders, cancels or replaces late."),
     "sim provoke disconnect": ("replicated_exchange.exchange.commands.provoke", "Close the connection, or the streams of an account."),
     "sim provoke duplicate": ("replicated_exchange.exchange.commands.provoke", "Send the next reports twice, the copy with PossDupFlag(43)."),
+    "sim provoke enable": ("replicated_exchange.exchange.commands.provoke", "Let the running FIX gateways produce faults until they restart."),
     "sim provoke fill": ("replicated_exchange.exchange.commands.provoke", "Trade with an order, in part or in full."),
     "sim provoke gap": ("replicated_exchange.exchange.commands.provoke", "Skip sequence numbers, so that the client must send a ResendRequest."),
     "sim provoke garble": ("replicated_exchange.exchange.commands.provoke", "Send the next reports with a wrong CheckSum(10)."),

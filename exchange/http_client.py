@@ -92,6 +92,17 @@ async def tell_gateway(
     return None if answer.status == 200 else answer.text.strip()
 
 
+async def enable_faults(folder: Path, timeout_s: float = 10.0) -> str | None:
+    """Make the FIX gateway with this data folder produce faults. Returns and raises as
+    tell_gateway()."""
+    from replicated_exchange.gateway.control import ENABLE_FAULTS
+
+    answer = await _post(folder, ENABLE_FAULTS, {}, timeout_s)
+    if answer.status == 404:
+        return "it runs an earlier release: restart it with this one"
+    return None if answer.status == 200 else answer.text.strip()
+
+
 async def reload_gateway(
     folder: Path, timeout_s: float = 600.0, *, only_removes: bool = False
 ) -> dict[str, list[str]]:

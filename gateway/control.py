@@ -7,6 +7,7 @@ can open this socket (mode 0600).
     POST /reset       {"session": "CLIENT1"}    409 and a sentence: that cannot be done
     POST /reload                                200 with gateway.reload.Changes, or 409
     POST /remove                                the same, but it only removes clients
+    POST /enable-faults                         200 {}, or 409; only a FIX gateway has it
 """
 
 from __future__ import annotations
@@ -28,6 +29,7 @@ if TYPE_CHECKING:
     from replicated_exchange.cluster.server.http_library import web
 
 FILE_NAME: Final = "control.sock"
+ENABLE_FAULTS: Final = "enable-faults"
 
 _MAX_BODY_BYTES: Final = 4_096
 _SHUTDOWN_TIMEOUT_S: Final = 0.5
@@ -41,6 +43,9 @@ class Refused(Exception):
 
 Order = Callable[[str], None]
 """Takes the name of a session. Raises Refused."""
+
+Switch = Callable[[], None]
+"""Concerns the whole gateway. Raises Refused."""
 
 Reload = Callable[[bool], Awaitable[Mapping[str, list[str]]]]
 """See gateway/reload.py. Raises Refused."""
@@ -71,14 +76,19 @@ def bind_privately(listening: socket.socket, path: Path) -> None:
 
 
 class Control:
-    """The control socket of one gateway. `orders` has a function for each route."""
+    """The control socket of one gateway. `orders` and `switches` have a function for each route."""
 
     def __init__(
-        self, path: Path, orders: Mapping[str, Order], reload: Reload | None = None
+        self,
+        path: Path,
+        orders: Mapping[str, Order],
+        reload: Reload | None = None,
+        switches: Mapping[str, Switch] | None = None,
     ) -> None:
         self._path = path
         self._orders = orders
         self._reload = reload
+        self._switches = switches or {}
         self._runner: web.AppRunner | None = None
         self._server: asyncio.AbstractServer | None = None
 
@@ -89,6 +99,8 @@ class Control:
         application = web.Application(client_max_size=_MAX_BODY_BYTES)
         for page, order in self._orders.items():
             application.router.add_post(f"/{page}", partial(_handle_order, page, order))
+        for page, switch in self._switches.items():
+            application.router.add_post(f"/{page}", partial(_handle_switch, page, switch))
         if self._reload is not None:
             application.router.add_post("/reload", partial(_handle_reload, self._reload, False))
             application.router.add_post("/remove", partial(_handle_reload, self._reload, True))
@@ -129,12 +141,21 @@ async def _handle_order(page: str, order: Order, request: web.Request) -> web.Re
     except (ValueError, KeyError, TypeError):
         return web.Response(text='send {"session": NAME}\n', status=400)
     logger.info("operator command: %s %r", page, name)
-    if refusal := await _carry_out(order, name):
+    if refusal := await _carry_out(partial(order, name)):
         return web.Response(text=f"{refusal}\n", status=409)
     return web.json_response({"session": name})
 
 
-async def _carry_out(order: Order, name: str) -> Refused | None:
+async def _handle_switch(page: str, switch: Switch, request: web.Request) -> web.Response:
+    from replicated_exchange.cluster.server.http_library import web
+
+    logger.info("operator command: %s", page)
+    if refusal := await _carry_out(switch):
+        return web.Response(text=f"{refusal}\n", status=409)
+    return web.json_response({})
+
+
+async def _carry_out(command: Callable[[], None]) -> Refused | None:
     """Run a command and return its refusal, if any. It runs in a loop callback, so an exception (a
     full disk, a bug) stops the gateway instead of becoming an HTTP 500."""
     loop = asyncio.get_running_loop()
@@ -143,7 +164,7 @@ async def _carry_out(order: Order, name: str) -> Refused | None:
     def act() -> None:
         found = None
         try:
-            order(name)
+            command()
         except Refused as refusal:
             found = refusal
         if not done.done():  # cancelled if the operator's connection was lost

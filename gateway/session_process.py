@@ -10,7 +10,7 @@ from typing import Any, Protocol
 from replicated_exchange.cluster.client import ClusterClient, EventBatch
 from replicated_exchange.cluster.server.failures import report_failure
 from replicated_exchange.gateway.control import FILE_NAME as CONTROL_SOCKET
-from replicated_exchange.gateway.control import Control
+from replicated_exchange.gateway.control import Control, Switch
 from replicated_exchange.gateway.order_entry import BaseOrderEntry
 from replicated_exchange.gateway.process import ClusterFactory, GatewayProcess, OrderEntry, Settings
 from replicated_exchange.gateway.reload import Reloader
@@ -104,8 +104,13 @@ class SessionGateway(GatewayProcess[Settings]):
             self._taking_granted = asyncio.create_task(reloader.take_granted())
             self._taking_granted.add_done_callback(report_failure)
         orders = {"disconnect": entry.disconnect, "reset": entry.reset}
-        self._control = Control(self.settings.data_dir / CONTROL_SOCKET, orders, reload)
+        path = self.settings.data_dir / CONTROL_SOCKET
+        self._control = Control(path, orders, reload, self.switches())
         await self._control.start()
+
+    def switches(self) -> dict[str, Switch]:
+        """The protocol's own commands of operators, by route."""
+        return {}
 
     def on_cut_off(self, reason: str) -> None:
         if reason:

@@ -24,9 +24,12 @@ from replicated_exchange.exchange.commands.parameters import selection_argument
 from replicated_exchange.exchange.config.errors import several
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.config.process_table import FIX, WEB
-from replicated_exchange.exchange.http_client import CONNECT_ERRORS, get_json
+from replicated_exchange.exchange.config.settings import session_gateway_settings
+from replicated_exchange.exchange.http_client import CONNECT_ERRORS, enable_faults, get_json
 from replicated_exchange.exchange.node_queries import configuration
 from replicated_exchange.exchange.output import Table, joined, report, say
+from replicated_exchange.exchange.volumes import seen_by
+from replicated_exchange.gateway.fix.faults.enabling import HAS_SPARE, members_problem
 from replicated_exchange.oms.commands import HOME, AddReferenceData, CommandKind, Provoke
 from replicated_exchange.oms.events.table import decode
 from replicated_exchange.oms.faults import (
@@ -57,9 +60,14 @@ _IN_TEXT: Final = ("session", "name")
 _WEB: Final = web_session("")
 _STATES: Final = ("done", "refused", "cleared", "submitted", "pending")
 """If web gateways differ about a fault, the first of these counts."""
-_NOT_FOR_TESTS: Final = (
+_NOT_ENABLED: Final = (
     "this is not a test exchange, so it produces no faults. If it is not used for real trading, "
-    "set test_exchange = true under [fix] in exchange.toml and restart the FIX and web gateways"
+    "run `exchange sim provoke enable`"
+)
+_NOT_FOR_ACCOUNTS: Final = (
+    "this is not a test exchange, so its accounts meet no faults, and `exchange sim provoke "
+    "enable` is only for FIX sessions. If it is not used for real trading, set test_exchange = "
+    "true under [fix] in exchange.toml and restart the FIX and web gateways"
 )
 
 _session = click.argument("session")
@@ -84,9 +92,52 @@ def provoke() -> None:
     SESSION is the CompID of a FIX session, or an account that trades over REST and WebSocket. An
     account can meet fill, cancel, reject, delay and disconnect.
 
-    The exchange needs test_exchange = true under [fix]. A fault takes effect at once, or waits for
-    the session's next requests or reports. The command returns when the gateway has it.
+    The exchange needs test_exchange = true under [fix]. For FIX sessions, `exchange sim provoke
+    enable` is enough. A fault takes effect at once, or waits for the session's next requests or
+    reports. The command returns when the gateway has it.
     """
+
+
+@config_verb(provoke, "enable", "exchange sim provoke enable")
+def enable(config: Config) -> None:
+    """Let the running FIX gateways produce faults until they restart.
+
+    Run it on the gateways' machine, as their user, or in the container cli. The clients stay
+    connected, and all their orders take a slower path. TestMessageIndicator(464) and the faults of
+    accounts still follow test_exchange under [fix].
+
+    It is refused if a FIX gateway has a spare, or if FIX sessions have passwords or client
+    certificates, because the exchange may then have real members.
+    """
+    places = config.all_partitions()
+    if any(each.addresses.fix_spare for each in places):
+        raise Failed(HAS_SPARE)
+    gateways = [(each, process) for each in places for process in each.processes(FIX)]
+    for each, process in gateways:
+        if problem := members_problem(session_gateway_settings(each, process)):
+            raise Failed(problem)
+    enabled, silent, refusals = [], [], []
+    for each, process in gateways:
+        name, folder = each.full_name(process.name), seen_by(each, process.name).data_dir
+        try:
+            refusal = system.run(enable_faults(folder / process.name))
+        except CONNECT_ERRORS:
+            silent.append(name)
+            continue
+        if refusal is None:
+            enabled.append(name)
+        else:
+            refusals.append(f"{name}: {refusal}")
+    if not (enabled or refusals):
+        raise Unreachable(
+            "no FIX gateway answers this user on this machine: start the exchange, and run the "
+            "command on the gateway's machine as its user, or in the container cli"
+        )
+    lines = [f"{name} produces faults on command until it restarts" for name in enabled]
+    lines += [f"{name} does not answer here: run this command on its machine" for name in silent]
+    if refusals:
+        raise Failed("\n".join([*refusals, *lines]))
+    report({"enabled": enabled, "unreached": silent}, *lines)
 
 
 @acting_verb(
@@ -375,7 +426,7 @@ async def _web_faults(config: Config) -> dict[str, list[Row]]:
         if isinstance(answer, CONNECT_ERRORS):
             continue
         if answer is None or isinstance(answer, BaseException):
-            raise answer or Failed(_NOT_FOR_TESTS)
+            raise answer or Failed(_NOT_FOR_ACCOUNTS)
         for session, rows in answer.items():
             for row in rows:
                 copies.setdefault((row["number"], session), {})[gateway.name] = row
@@ -394,7 +445,7 @@ async def _fix_faults(config: Config, session: str | None) -> dict[str, list[Row
     exchange, not the file. Raises ExitWith, UsageError and Unreachable."""
     places = config.all_partitions()
     if any(each.addresses.fix_spare for each in places):  # a test exchange has none
-        raise Failed(_NOT_FOR_TESTS)
+        raise Failed(f"this is not a test exchange, and {HAS_SPARE}")
     addresses = [*config.of_partition(HOME).addresses.fix_http]
     addresses += [one.http for each in places[1:] for one in each.processes(FIX)]
     asked = (get_json(address, "/sessions") for address in addresses)
@@ -412,7 +463,7 @@ async def _fix_faults(config: Config, session: str | None) -> dict[str, list[Row
         raise Unreachable(f"no FIX gateway answers at {joined(silent)}: is the exchange up?")
     meant = {name: row for name, row in rows.items() if session in (None, name)}
     if any("faults" not in row for row in (meant or rows).values()):
-        raise Failed(_NOT_FOR_TESTS)
+        raise Failed(_NOT_ENABLED)
     if session is not None and not meant:
         known = several(sorted(rows), most=9)
         raise click.UsageError(

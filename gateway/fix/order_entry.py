@@ -394,6 +394,16 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
             settings, self.sessions, self.removed, self._passwords, self.counters, self.clock_ns
         )
 
+    def add_faults(self, faults: Faults) -> None:
+        """Put faults in front of the backend of a running gateway. Its clients stay connected."""
+        assert self.front is self.backend, "only one part can stand in front of the backend"
+        self.faults = self.front = self._requests = faults
+        self.send = faults.send
+        faults.takes_faults = True
+        for connection in self._admission.connections:
+            connection.output = faults.output()
+            connection.core_reads = connection.core_writes = False
+
     def _set_clients(self, settings: FixGatewaySettings) -> None:
         """Open the stores of new clients and give all their settings. Raises StoreError, and has
         then changed nothing."""

@@ -15,9 +15,11 @@ from replicated_exchange.cluster.codec import FROM_OLDEST_EVENT
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.notes import Notes, pack_note
 from replicated_exchange.cluster.server.failures import report_failure
+from replicated_exchange.gateway.control import ENABLE_FAULTS, Refused, Switch
 from replicated_exchange.gateway.currency import Currency
 from replicated_exchange.gateway.dates import Dates
 from replicated_exchange.gateway.fix.deployment import Deployment, Process, alone
+from replicated_exchange.gateway.fix.faults.enabling import HAS_SPARE, members_problem
 from replicated_exchange.gateway.fix.faults.injector import FaultInjector
 from replicated_exchange.gateway.fix.order_entry import Backend, OrderEntry, Recorder
 from replicated_exchange.gateway.fix.power_failures import close_folder, open_folder
@@ -166,6 +168,19 @@ class FixGateway(SessionGateway[FixGatewaySettings]):
         if self._fix.faults is not None:
             self._fix.faults.takes_faults = True
         await super().on_listening(cluster)
+
+    def switches(self) -> dict[str, Switch]:
+        return {} if self._purpose is Purpose.DROP_COPY else {ENABLE_FAULTS: self._enable_faults}
+
+    def _enable_faults(self) -> None:
+        """Produce faults on command until this gateway stops. Raises Refused."""
+        if self._fix.faults is not None:
+            return
+        if self._fix.recorder is not None:
+            raise Refused(HAS_SPARE)
+        if problem := members_problem(self.present_settings):
+            raise Refused(problem)
+        self._fix.add_faults(FaultInjector(self._fix))
 
     def tick(self) -> None:
         if self._deployment.tick():

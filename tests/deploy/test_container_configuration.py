@@ -127,14 +127,12 @@ def test_only_places_and_ids_differ_from_a_new_folder(tmp_path: Path) -> None:
         containers,
         **{name: getattr(new, name) for name in places},
         archive=replace(containers.archive, folder=new.archive.folder),
-        fix=replace(containers.fix, test_exchange=False),  # for `exchange sim provoke`
         cluster=replace(containers.cluster, id=new.cluster.id),
         # Containers of release 0.4 read this file during a roll, and would refuse the key.
         refuse_unsafe_defaults=True,
         marketdata=replace(containers.marketdata, feed_session=new.marketdata.feed_session),
     )
     assert containers.risk.enabled
-    assert containers.fix.test_exchange
     assert all(account.cash for account in containers.accounts)
 
 

@@ -116,6 +116,7 @@ def test_an_edit_counts_and_locks_nobody_out_until_it_is_applied(project: Projec
     assert "new: 0 filled" not in project.order("SECOND")
     project.cli("config apply")
     assert "new: 0 filled" in project.order("SECOND")
+    assert "gateway-fix" in project.cli("sim provoke enable")
     assert "pending" in project.cli("sim provoke reject SECOND")
     assert "rejected" in project.order("SECOND")
 

@@ -220,6 +220,7 @@ async def test_commands_go_to_the_process_that_serves_and_name_a_missing_spare(t
         assert await exchange.verb("sessions", "--reload") == {"gateways": {}, "waiting": [SPARE]}
 
         assert "not a test exchange" in await exchange.refusal("provoke", "list")
+        assert "with a spare produces no faults" in await exchange.refusal("provoke", "enable")
 
         await exchange.kill(SPARE)
         await exchange.kill(FIRST)

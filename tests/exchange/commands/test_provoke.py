@@ -2,14 +2,20 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
-from support.embedded import embedded_exchange
+from support.embedded import embedded_exchange, new_embedded_exchange
+from support.spare_lab import Member
 from support.typing_operator import Operator, refused
 
 from replicated_exchange.clients.fix_client import FixClient, new_order_single
+from replicated_exchange.cluster.server.admission.tls import ListenerTls
+from replicated_exchange.exchange.config.process_table import FIX
+from replicated_exchange.exchange.config.settings import session_gateway_settings
 from replicated_exchange.exchange.http_client import get_json, is_ready
+from replicated_exchange.gateway.fix.faults.enabling import members_problem
 from replicated_exchange.harness.local import wait_for
 
 
@@ -75,3 +81,67 @@ async def test_an_operator_provokes_faults_and_every_view_agrees(tmp_path: Path)
             with refused("this is not a test exchange"):
                 verb(line)
         assert len(verb("audit list")) == len(audit)
+
+
+@pytest.mark.embedded
+async def test_enable_switches_faults_on_for_a_connected_client_until_a_restart(
+    tmp_path: Path,
+) -> None:
+    async with embedded_exchange(tmp_path, tls=True) as exchange:
+        verb, member = Operator(exchange.config.source), Member(exchange.config, "CLIENT1")
+        await member.client.start()
+        bid = member.order("1")
+        await exchange.until(lambda: member.answers(bid), "the bid rests")
+        with refused("run `exchange sim provoke enable`"):
+            verb("sim provoke reject CLIENT1")
+
+        for _ in range(2):
+            assert verb("sim provoke enable") == {"enabled": ["gateway-fix"], "unreached": []}
+        verb("sim provoke garble CLIENT1")
+        verb("sim provoke cancel CLIENT1")
+        await exchange.until(lambda: len(member.answers(bid)) == 2, "the cancel is resent")
+        assert [member.answers(bid)[1].get(tag) for tag in (150, 43)] == ["4", "Y"]
+        verb("sim provoke reject CLIENT1")
+        orders = member.order("1"), member.order("1")
+        await exchange.until(lambda: all(map(member.answers, orders)), "both are answered")
+        assert [member.answers(order)[0].get(150) for order in orders] == ["8", "0"]
+        assert member.client.disconnects == 0
+        await member.client.stop()
+
+        await exchange.terminate("gateway-fix")
+        with refused("no FIX gateway answers this user", code=3):
+            verb("sim provoke enable")
+        await exchange.start_only("gateway-fix")
+        with refused("run `exchange sim provoke enable`"):
+            verb("sim provoke reject CLIENT1")
+
+
+@pytest.mark.embedded
+async def test_enable_is_refused_where_sessions_have_passwords(tmp_path: Path) -> None:
+    async with embedded_exchange(tmp_path) as exchange:
+        source, client = exchange.config.source, 'comp_id = "CLIENT2"'
+        verb, text = Operator(source), source.read_text()
+        with_password = text.replace(client, f'password = "secret"\n{client}')
+        source.write_text(with_password)
+        with refused("log on with passwords, so this exchange may have real members"):
+            verb("sim provoke enable")
+        verb("config apply")
+        source.write_text(text)
+        with refused("gateway-fix: FIX sessions log on with passwords"):
+            verb("sim provoke enable")
+
+        source.write_text(with_password.replace("\n[fix]\n", "\n[fix]\ntest_exchange = true\n"))
+        exchange.config = exchange.config.reloaded()
+        await exchange.terminate("gateway-fix")
+        await exchange.start_only("gateway-fix")
+        assert verb("sim provoke enable")["enabled"] == ["gateway-fix"]
+
+
+@pytest.mark.embedded
+async def test_client_certificates_may_be_those_of_real_members(tmp_path: Path) -> None:
+    config = new_embedded_exchange(tmp_path).config
+    plain = session_gateway_settings(config, config.process(FIX))
+    encrypted = ListenerTls(tmp_path / "fix.pem", tmp_path / "fix.key")
+    assert members_problem(replace(plain, tls=encrypted)) == ""
+    with_authority = ListenerTls(tmp_path / "fix.pem", tmp_path / "fix.key", tmp_path / "ca.pem")
+    assert "log on with certificates" in members_problem(replace(plain, tls=with_authority))
