@@ -215,6 +215,12 @@ KINDS: Final = (
         *_SESSIONS,
     ),
     Kind(
+        "the cursors of FIX sessions that wait for their grant",
+        tuple(f"{folder}/waiting" for folder in _FIX),
+        Format.UNCHECKED,
+        *_SESSIONS,
+    ),
+    Kind(
         "when a FIX gateway's trading day has started",
         tuple(f"{folder}/day-start" for folder in _FIX),
         Format.UNCHECKED,

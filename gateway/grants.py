@@ -46,6 +46,12 @@ def sessions_of(clients: dict[str, Any]) -> list[str]:
     return [*dict.fromkeys(session for sessions in own for session in sessions)]
 
 
+def lacking_in(settings: ProcessSettings, clients_field: str) -> frozenset[str]:
+    """The sessions that `without` has left out of these settings."""
+    served = sessions_of(getattr(settings, clients_field))
+    return frozenset(sessions_of(settings.waiting)).difference(served)
+
+
 def without(settings: Settings, clients_field: str, lacking: Collection[str]) -> Settings:
     """The settings without these sessions. A drop copy goes on reading its other sessions, and
     waits only if it has none. `waiting` has the changed clients as they were."""

@@ -58,11 +58,11 @@ class Reloader:
     _cluster: ClusterClient
     _read: Callable[[], Any]
     _fail: Callable[[BaseException], None]
+    _lacking: frozenset[str] = frozenset()
+    """The sessions that the log has named as waiting for their grant."""
     _one_at_a_time: asyncio.Lock = dataclasses.field(default_factory=asyncio.Lock)
     _followed: dict[str, None] = dataclasses.field(default_factory=dict)
     """No session leaves this set, so a drop copy that regains one gets no report twice."""
-    _lacking: frozenset[str] = frozenset()
-    """The sessions that the log has named as waiting for their grant."""
     _has_waiting: asyncio.Event = dataclasses.field(default_factory=asyncio.Event)
 
     async def reload(self, only_removes: bool = False) -> dict[str, list[str]]:
@@ -85,13 +85,14 @@ class Reloader:
         return changes._replace(removed=removed)._asdict()
 
     async def take_granted(self) -> None:
-        """Take the waiting clients as soon as they are granted. It runs until it is canceled."""
-        entry = self._order_entry
+        """Take the waiting clients as soon as they are granted. It runs until it is canceled.
+        The first answer of the nodes belongs to the start, so no past is too long for it."""
+        entry, is_starting = self._order_entry, True
         while True:
             if not entry.settings.waiting:
+                is_starting = False
                 self._has_waiting.clear()
                 await self._has_waiting.wait()
-            await asyncio.tasks.sleep(grants.AGAIN_S)
             async with self._one_at_a_time:
                 running = getattr(entry.settings, entry.clients_field)
                 present = {name: one for name, one in running.items() if name not in entry.removed}
@@ -99,7 +100,9 @@ class Reloader:
                 with suppress(Refused):  # `exchange config apply` shows the reason
                     wanted = await self._granted(dataclasses.replace(entry.settings, **known))
                     if getattr(wanted, entry.clients_field) != present:
-                        await self._take(wanted)
+                        await self._take(wanted, is_starting=is_starting)
+                    is_starting = False
+            await asyncio.tasks.sleep(grants.AGAIN_S)
 
     async def _granted(self, wanted: Any) -> Any:
         """These settings without the new sessions that lack their grant. Raises Refused."""
@@ -114,7 +117,7 @@ class Reloader:
                 raise Refused(_NO_LEADER) from error
             except ValueError as error:
                 raise Refused(str(error)) from error
-        if lacking - self._lacking and not wanted.waiting:
+        if lacking - self._lacking:
             logger.warning("%s", grants.waiting_text(wanted.gateway_id, lacking))
         self._lacking = lacking
         return grants.without(wanted, entry.clients_field, lacking)
@@ -128,11 +131,11 @@ class Reloader:
     async def _ask(self, *request: str) -> Any:
         return await self._cluster.query("node", request)
 
-    async def _take(self, wanted: Any) -> Changes:
+    async def _take(self, wanted: Any, *, is_starting: bool = False) -> Changes:
         entry = self._order_entry
         clients, changes = _merge(entry.settings, wanted, entry.clients_field)
         new = tuple(each for each in entry.owners_of(clients) if each not in self._followed)
-        past = await self._past_events(new) if new else []
+        past = await self._past_events(new, is_starting) if new else []
         past = [each for each in past if each[2][1] not in self._followed]  # a group has these
         if entry.is_abandoned:
             raise Refused("the gateway is stopping")
@@ -174,7 +177,7 @@ class Reloader:
             self._fail(error)
             raise
 
-    async def _past_events(self, owners: tuple[str, ...]) -> list[PastEvent]:
+    async def _past_events(self, owners: tuple[str, ...], is_starting: bool) -> list[PastEvent]:
         """The events of these sessions, at least up to the gateway's last event. The node also
         checks that the gateway may follow them; otherwise following would cut off all clients."""
         past: list[PastEvent] = []
@@ -189,7 +192,7 @@ class Reloader:
             except ValueError as error:
                 raise Refused(str(error)) from error
             past += map(PastEvent._make, found)
-            if len(past) > _MAX_PAST_EVENTS:
+            if len(past) > _MAX_PAST_EVENTS and not is_starting:
                 raise Refused(
                     f"the new sessions have more than {_MAX_PAST_EVENTS:,} events already: "
                     "restart the gateway"

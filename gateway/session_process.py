@@ -11,6 +11,7 @@ from replicated_exchange.cluster.client import ClusterClient, EventBatch
 from replicated_exchange.cluster.server.failures import report_failure
 from replicated_exchange.gateway.control import FILE_NAME as CONTROL_SOCKET
 from replicated_exchange.gateway.control import Control, Switch
+from replicated_exchange.gateway.grants import lacking_in
 from replicated_exchange.gateway.order_entry import BaseOrderEntry
 from replicated_exchange.gateway.process import ClusterFactory, GatewayProcess, OrderEntry, Settings
 from replicated_exchange.gateway.reload import Reloader
@@ -99,7 +100,8 @@ class SessionGateway(GatewayProcess[Settings]):
     async def on_listening(self, cluster: ClusterClient) -> None:
         entry, reload = self._sessions_entry, None
         if self._reread is not None and isinstance(entry, BaseOrderEntry):
-            reloader = Reloader(entry, cluster, self._reread, self._fail)
+            named = lacking_in(self.settings, entry.clients_field)
+            reloader = Reloader(entry, cluster, self._reread, self._fail, named)
             reload = reloader.reload
             self._taking_granted = asyncio.create_task(reloader.take_granted())
             self._taking_granted.add_done_callback(report_failure)

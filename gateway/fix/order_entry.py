@@ -45,6 +45,7 @@ from replicated_exchange.cluster.codec import FROM_OLDEST_EVENT
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.machine.folders import make_folder
 from replicated_exchange.cluster.server import bugs
+from replicated_exchange.gateway import grants
 from replicated_exchange.gateway.audience import Numbered, audience_of, events_by_reader
 from replicated_exchange.gateway.control import Refused
 from replicated_exchange.gateway.fix.admission import ConnectionAdmission, Counters, log_logon
@@ -108,6 +109,7 @@ from replicated_exchange.gateway.fix.session_layer.store import (
     StoreError,
     store_path,
 )
+from replicated_exchange.gateway.fix.waiting_positions import WaitingPositions
 from replicated_exchange.gateway.order_entry import (
     INTERNAL_ERROR,
     BaseOrderEntry,
@@ -250,6 +252,10 @@ class Backend(ABC):
     def follow_cluster(self, now_ns: int) -> None:
         """Handle outages. It is called at each tick."""
 
+    def cursors(self) -> list[int]:
+        """For each partition, the event up to which a start reads none again."""
+        return [self._entry.progress.event_seq]
+
     def write_progress(self) -> None:
         """Events that are read but not stored must be read again after a crash."""
         is_holding = any(map(_HELD, self._entry.sessions.values()))
@@ -349,6 +355,12 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
     ) -> None:
         """Make the parts and open the stores. Raises StoreError when a store cannot be used."""
         assert not (faults and recorder), "only one part can stand in front of the backend"
+        self.waiting_positions = WaitingPositions(settings.data_dir)
+        if recorder:  # its stores follow the log, so the positions no longer describe them
+            self.waiting_positions.clear()
+        if behind := self.waiting_positions.sessions:
+            behind.update(grants.lacking_in(settings, self.clients_field))
+            settings = grants.without(settings, self.clients_field, behind)
         super().__init__(settings, **surroundings)
         self.max_message_bytes = settings.max_message_bytes
         self.write_buffer_bytes = settings.write_buffer_bytes
@@ -387,6 +399,8 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
         self.front: Front = self.faults or self.recorder or self.backend
         self._requests: Faults | Backend = self.faults or self.backend
         self.send: Send = self.faults.send if self.faults else ClientSession.send
+        if not recorder:
+            self.waiting_positions.start(settings, self.backend.cursors())
         self._set_clients(settings)
         self._periods = Periods(settings.schedule)
         self._retention = Retention()
@@ -499,7 +513,7 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
     async def first_past_event_seq(self, owners: Collection[str]) -> int:
         """The first event of this process: a store may have the earlier ones of any session. A
         client that has lost its grant may have waited since an earlier process."""
-        after = self._started_at
+        after = self.waiting_positions.earliest(owners, HOME, self._started_at)
         for name in self.settings.waiting.keys() & owners:
             if (path := store_path(self.settings.data_dir, name)).exists():
                 with suppress(StoreError), closing(SessionStore(path, is_read_only=True)) as store:
@@ -513,7 +527,11 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
         past: list[PastEvent],
     ) -> None:
         """Serve these clients, and report the past events of new sessions. Raises Refused."""
-        earlier = {name for name, one in self.settings.sessions.items() if one.copies_by_default}
+        behind = self.waiting_positions.clients
+        known = {name: one for name, one in self.settings.waiting.items() if name in behind}
+        known |= self.settings.sessions
+        earlier = {name for name, one in known.items() if one.copies_by_default}
+        returning = [name for name in clients if name in behind and name not in self.sessions]
         if problem := unasked_problem(wanted.sessions, earlier - self.removed):
             raise Refused(problem)
         if wanted.partitions > self.settings.partitions:
@@ -535,13 +553,18 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
         self._report_past(past, now_ns)
         for session in self.sessions.values():
             self._flush(session, now_ns)
+        self.waiting_positions.remove(self._audience, HOME)
+        for name in returning if self.backend.has_one_log else ():  # as close_left_open()
+            self.backend.close_in_cluster(self.sessions[name])
 
     def _report_past(self, past: list[PastEvent], now_ns: int) -> None:
         for event_seq, time_ns, event in past:
             if event_seq <= self.last_event_seq:
                 times = self.times(time_ns, now_ns)
-                for session in self._audience[decode(event).owner]:
-                    self.front.on_event(session, event_seq, event, times, is_past=True)
+                owner, is_needed = decode(event).owner, self.waiting_positions.is_needed
+                for session in self._audience[owner]:
+                    if is_needed(session.settings, owner, event_seq, self._started_at):
+                        self.front.on_event(session, event_seq, event, times, is_past=True)
 
     async def share_clients(self) -> None:
         if self.recorder is not None:

@@ -2,19 +2,25 @@
 
 from __future__ import annotations
 
+import asyncio
+
 import pytest
-from support.drop_copy_reader import Reader
+from support.drop_copy_reader import READER, Reader
 from support.embedded import embedded_exchange, new_embedded_exchange, started
 from support.new_members import NEW, reports_of_a_trade
-from support.ouch_trader import trade
+from support.ouch_trader import OuchTrader, trade
 from support.spare_lab import COPIES, GATEWAYS, NODES, Member, spare_lab
 
-from replicated_exchange.clients.fix_client import FixClientError
+from replicated_exchange.clients.fix_client import FixClientError, new_order_single
 from replicated_exchange.cluster.client_port import port
 from replicated_exchange.cluster.tools import admin
 from replicated_exchange.exchange.config.process_table import DROP_COPY, FIX, OUCH, WEB
 from replicated_exchange.exchange.config.settings import client_tls, node_addresses
 from replicated_exchange.exchange.http_client import _get, get_json
+from replicated_exchange.gateway import reload
+from replicated_exchange.gateway.fix.session_layer.store import StoreError
+from replicated_exchange.gateway.fix.waiting_positions import WaitingPositions
+from replicated_exchange.protocols.ouch50_messages import EnterOrder
 
 pytestmark = pytest.mark.embedded
 
@@ -109,6 +115,99 @@ async def test_a_session_that_loses_its_grant_waits_alone_and_misses_no_report(t
         assert [each.get(150) for each in buyer.answers(bid)] == ["0", "F"]
         for member in (buyer, seller):
             await member.client.stop()
+
+
+async def withdraw(exchange, kind, session):
+    """Take one session out of a gateway's grant, and wait until it serves the others again."""
+    process = exchange.config.process(kind)
+    role = (await exchange.verb("cluster", "access", "list"))[process.client_id]
+    granted = [name for name in role["sessions"] if name not in (session, "*")]
+    options = (f"--session={name}" for name in granted or ["CLIENT2"])
+    await exchange.verb("access", "grant", process.client_id, "--role", role["role"], *options)
+    await exchange.until(
+        lambda: log_of(exchange, process.name).count("listens on") == 2, "it serves the others"
+    )
+    return process.name
+
+
+async def grant_while_down(exchange, name, how):
+    """The gateway restarts once without the grant, and is down when the grant returns."""
+    await asyncio.sleep(1)  # its cursor passes the events
+    await getattr(exchange, how)(name)
+    await exchange.start_only(name)
+    await asyncio.sleep(1)
+    await getattr(exchange, how)(name)
+    await exchange.verb("config", "apply")
+    await exchange.start_only(name)
+
+
+@pytest.mark.parametrize("how", ["terminate", "kill"])
+@pytest.mark.parametrize(("partitions", "symbol"), [(1, "AAPL"), (2, "AAPL"), (2, "NVDA")])
+@pytest.mark.parametrize("kind", [FIX, DROP_COPY], ids=lambda kind: kind.name)
+async def test_a_grant_that_returns_while_the_gateway_is_down_brings_each_report_once(
+    tmp_path, monkeypatch, kind, partitions, symbol, how
+):
+    monkeypatch.setattr(reload, "_MAX_PAST_EVENTS", 0)  # a start takes a past of any length
+    options = {"tls": True, "more": READER, "partitions": partitions}
+    async with embedded_exchange(tmp_path, **options) as exchange:
+        buyer, seller = (Member(exchange.config, name) for name in ("CLIENT1", "CLIENT2"))
+        desk = Member(exchange.config, "RISK1", DROP_COPY)
+        members = buyer, seller, desk
+        for member in members:
+            await member.client.start()
+
+        def states(member):
+            return [each.get(150) for each in member.answers("bid")]
+
+        async def sell(name):
+            await seller.client.wait_logged_on()
+            seller.client.send("D", new_order_single(name, symbol, "2", 1, "100"))
+            await exchange.until(lambda: len(desk.answers(name)) == 2, "they have traded")
+
+        buyer.client.send("D", new_order_single("bid", symbol, "1", 10, "100"))
+        await exchange.until(lambda: states(buyer) and states(desk), "the bid rests")
+        name = await withdraw(exchange, kind, "CLIENT1")
+        await sell("first")
+        await grant_while_down(exchange, name, how)
+        await exchange.until(lambda: len(states(buyer)) > 1 < len(states(desk)), "both have it")
+        assert not (exchange.config.data_dir / name / "waiting").exists()
+
+        await crash(exchange, name)
+        await sell("second")
+        await exchange.until(lambda: len(states(buyer)) > 2 < len(states(desk)), "both have it")
+        assert states(buyer) == states(desk) == ["0", "F", "F"]
+        assert len(desk.exec_ids) == len(set(desk.exec_ids)) == 7
+        for member in members:
+            await member.client.stop()
+
+
+@pytest.mark.parametrize("how", ["terminate", "kill"])
+async def test_an_ouch_user_gets_the_fill_of_its_waiting_time(tmp_path, how):
+    async with embedded_exchange(tmp_path, tls=True) as exchange:
+        seller = OuchTrader(exchange.config.addresses.ouch, "OUCH1", "S")
+        buyer = Member(exchange.config, "CLIENT1")
+        for member in (seller, buyer):
+            await member.client.start()
+        seller.client.send(EnterOrder(1, "S", 10, "AAPL", 100_0000, "0", "Y", "P", "N", "N", "a"))
+        await exchange.until(lambda: seller.accepted[1], "the offer rests")
+        await seller.client.stop()  # it would give up at the first refused login
+        name = await withdraw(exchange, OUCH, "OUCH1")
+        bid = buyer.order("1")
+        await exchange.until(lambda: len(buyer.answers(bid)) == 2, "they have traded")
+        await grant_while_down(exchange, name, how)
+        again = OuchTrader(exchange.config.addresses.ouch, "OUCH1", "S")
+        await again.client.start()
+        await exchange.until(lambda: len(again.messages) > len(seller.messages), "it has its fill")
+        *earlier, fill = again.messages
+        assert (earlier, fill[:1]) == (seller.messages, b"E")
+        for member in (again, buyer):
+            await member.client.stop()
+
+
+def test_a_damaged_file_of_waiting_sessions_is_refused_with_a_remedy(tmp_path):
+    (tmp_path / "waiting").write_bytes(b'FIXWAIT 1 0\n[["CLIENT1", "CLIENT1", 0, 7]]')
+    with pytest.raises(StoreError, match=r"damaged.*exchange recovery set-aside"):
+        WaitingPositions(tmp_path)
 
 
 async def test_a_reload_takes_a_new_password_beside_a_session_that_waits(tmp_path):

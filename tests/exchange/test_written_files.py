@@ -32,8 +32,9 @@ ELSEWHERE = {
     "indexes of earlier FIX messages",
     "the password of the simulated traders, and their place in a file of bars",
     "a common FIX gateway's cursor in each further partition",
+    "the cursors of FIX sessions that wait for their grant",
 }
-"""These need a large FIX store, the simulated traders, or partitions."""
+"""These need a large FIX store, the simulated traders, partitions, or a missing grant."""
 
 
 async def use_everything(exchange):

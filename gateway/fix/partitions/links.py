@@ -69,6 +69,8 @@ class Reader(Protocol):
     def take_invalid(self, link: Link, number: int, problem: str) -> None: ...
     def take_batch(self, link: Link, batch: EventBatch) -> None: ...
     def take_past(self, link: Link, past: list[PastEvent]) -> None: ...
+    def first_past_event_seq(self, link: Link, owners: tuple[str, ...]) -> int: ...
+    def end_past(self, link: Link, owners: tuple[str, ...]) -> None: ...
     def on_new_client(self, link: Link) -> None: ...
 
 
@@ -166,6 +168,7 @@ class Links:
     async def _follow_later(self, link: Link) -> None:
         while new := tuple(each for each in self._wanted if each not in link.owners):
             await self._read_past(link, new)
+            self._reader.end_past(link, new)
             link.owners |= dict.fromkeys(new)
             link.client.follow([*link.owners], self._reader.queue_capacity)
         self._followers.remove(link)
@@ -173,7 +176,7 @@ class Links:
     async def _read_past(self, link: Link, owners: tuple[str, ...]) -> None:
         """Report the events of new sessions up to the link's last one. The node refuses the query
         until it has granted these sessions to the gateway."""
-        first = link.started_at + 1
+        first = self._reader.first_past_event_seq(link, owners)
         while True:
             with suppress(TimeoutError, ValueError):
                 if link.is_ready:

@@ -7,6 +7,7 @@ different partitions follow each other as they arrive.
 
 from __future__ import annotations
 
+from collections.abc import Collection
 from typing import Final, Protocol, final
 
 from replicated_exchange.cluster.client import EventBatch
@@ -129,12 +130,26 @@ class Merger:
         if self._entry.is_abandoned:
             return
         now_ns = self._entry.clock_ns()
+        positions, stored_through = self._entry.waiting_positions, {}
         for event_seq, time_ns, event in past:
-            for session in self._entry.audience[event[1]]:
-                if not session.settings.is_tied:
+            owner = event[1]
+            stored_through[owner] = event_seq
+            for session in self._entry.audience[owner]:
+                is_needed = positions.is_needed(session.settings, owner, event_seq, link.started_at)
+                if is_needed and not session.settings.is_tied:
                     times = self._entry.times(time_ns, now_ns)
                     self._entry.front.on_event(session, event_seq, event, times, is_past=True)
                     self._entry.flush(session, now_ns)
+        positions.advance(stored_through, link.number)
+
+    def first_past_event_seq(self, link: Link, owners: Collection[str]) -> int:
+        """The first event of a further partition that these new sessions need."""
+        return self._entry.waiting_positions.earliest(owners, link.number, link.started_at) + 1
+
+    def end_past(self, link: Link, owners: Collection[str]) -> None:
+        """take_past() has had all past events of these sessions."""
+        if not self._entry.is_abandoned:
+            self._entry.waiting_positions.remove(owners, link.number)
 
     def on_new_client(self, link: Link) -> None:
         """A partition has refused its client, whose unanswered commands are gone."""
@@ -189,6 +204,9 @@ class Merger:
 
     # ---- time, and the end ----
 
+    def cursors(self) -> list[int]:
+        return [link.progress.event_seq for link in self.links]
+
     def write_progress(self) -> None:
         for link in self.links:
             if (event_seq := self._stored_through(link)) > link.progress.event_seq:
@@ -237,6 +255,9 @@ class PartitionedDropCopy(DropCopy):
 
     def follow_cluster(self, now_ns: int) -> None:
         self.merger.follow_outages()
+
+    def cursors(self) -> list[int]:
+        return self.merger.cursors()
 
     def write_progress(self) -> None:
         self.merger.write_progress()

@@ -757,6 +757,9 @@ class PartitionedTrading(Backend):
         missing = [leg.number for leg in session.legs if leg.is_down]
         return {"unanswered": session.pending, "missing_partitions": missing}
 
+    def cursors(self) -> list[int]:
+        return self.merger.cursors()
+
     def write_progress(self) -> None:
         self.merger.write_progress()
 
