@@ -12,10 +12,13 @@ BASE = 10**15
 
 
 @pytest.mark.embedded
-async def test_a_fault_finds_the_partition_of_its_order(tmp_path):
-    async with trading(tmp_path, {"fix.test_exchange": "true"}) as (exchange, member):
+@pytest.mark.parametrize("test_exchange", ["true", "false"])
+async def test_a_fault_finds_the_partition_of_its_order(tmp_path, test_exchange):
+    async with trading(tmp_path, {"fix.test_exchange": test_exchange}) as (exchange, member):
         await member.rest(("N1", "NVDA"), ("N2", "TSLA"), ("A1", "AAPL"))
         provoke = "sim", "provoke"
+        if test_exchange == "false":
+            assert (await exchange.verb(*provoke, "enable"))["enabled"] == ["gateway-fix"]
         assert "partitions 0, 1" in await exchange.refusal(*provoke, "cancel", "CLIENT1")
         await exchange.verb(*provoke, "fill", "CLIENT1", "--order", "N1")
         await until(lambda: ("8", "F") in member.told("N1", 150))
