@@ -7,7 +7,6 @@ import time
 import traceback
 from collections.abc import Callable
 from contextlib import ExitStack, suppress
-from pathlib import Path
 from typing import Any, Final
 from unittest.mock import patch
 
@@ -50,13 +49,13 @@ def with_outages(number: int, rounds: int = 2) -> Outcome:
     return _outcome(Seed(number), play)
 
 
-def _parsing_once() -> Callable[[dict[str, Any], Path], file.Config]:
+def _parsing_once() -> Callable[..., file.Config]:
     """Each command reads exchange.toml, which takes a third of its time."""
-    resolved, known = file.resolved, dict[tuple[str, Path], file.Config]()
+    resolved, known = file.resolved, dict[str, file.Config]()
 
-    def once(document: dict[str, Any], folder: Path) -> file.Config:
-        if (key := (repr(document), folder)) not in known:
-            known[key] = resolved(document, folder)
+    def once(*arguments: Any) -> file.Config:
+        if (key := repr(arguments)) not in known:
+            known[key] = resolved(*arguments)
         return known[key]
 
     return once
