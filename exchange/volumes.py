@@ -66,8 +66,8 @@ def settings_warnings(config: Config) -> list[str]:
             by_keys.setdefault(tuple(keys), []).append(config.full_name(process.name))
     return [
         f"{FILE_NAME} has other values of {several(keys)} than these processes run with: "
-        f"{', '.join(names)}. Run `docker compose restart`, or on the host `exchange cluster roll "
-        "--compose --all`, which keeps trading open"
+        f"{', '.join(names)}. Run `docker compose restart`. If the host has the program, `exchange "
+        "cluster roll --compose --all` does that while trading continues"
         for keys, names in by_keys.items()
     ]
 

@@ -918,7 +918,9 @@ class Consensus:
             self._timer.stepped_down(self._time())
             self._note_end_of_own_term()
             text = "no longer the leader (term %d); the others were last heard %s ms ago"
-            logger.log(self._stall_level(), text, core.term, core.silences_ms)
+            logger.log(
+                self._stall_level(), text, core.term, [max(ms, 0) for ms in core.silences_ms]
+            )
         elif core.is_leader and not self._led_term:
             self._note_end_of_term()
             self._timer.leads(self._time())

@@ -18,6 +18,7 @@ from replicated_exchange.exchange.commands.options import (
     EXIT_PROBLEM,
     FILE,
     Failed,
+    Unanswered,
     changing_verb,
     confirm,
     reraised,
@@ -169,20 +170,17 @@ def _check_faults(config: Config, faults: Sequence[str], host: HostControl | Non
 
 
 def _ask(setup: Setup, faults: Sequence[str], host: HostControl | None, *, yes: bool) -> None:
-    from replicated_exchange.harness.drill.control import ControlError
-
-    if yes:
-        return
     question = (
         f"The drill interrupts trading for all members ({joined(faults)}). {setup.maker.name} and "
         f"{setup.taker.name} trade {setup.instrument.symbol} for the accounts "
         f"{setup.maker.account} and {setup.taker.account}, with new sequence numbers. Start?"
     )
-    if host is None:
+    if host is None or yes:
         confirm(yes, question, "nothing was broken")
-        return
-    with reraised(ControlError, Failed):
-        host.request("ask", question)
+    elif (answer := host.answer_to("ask", question)) == "no":
+        raise Failed("nothing was broken")
+    elif answer != "ok":  # the script has said why there is no answer
+        raise Unanswered
 
 
 async def _run(setup: Setup, faults: Sequence[str], control: Control, watch_s: int) -> Result:

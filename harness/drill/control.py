@@ -116,14 +116,17 @@ class HostControl:
     def __init__(self, config: Config) -> None:
         self._config = config
 
-    def request(self, *words: object) -> None:
-        """Block until the host has answered. Raises ControlError."""
+    def answer_to(self, *words: str) -> str:
+        """Block until the host has answered; "" if it has ended."""
         try:
-            streams.echo(" ".join(["@host", *map(str, words)]))
-            answer = streams.stdin().readline().strip()
+            streams.echo(" ".join(["@host", *words]))
+            return streams.stdin().readline().strip()
         except OSError:
-            answer = ""
-        if answer != "ok":
+            return ""
+
+    def request(self, *words: str) -> None:
+        """The same for an action. Raises ControlError."""
+        if (answer := self.answer_to(*words)) != "ok":
             raise ControlError(answer or "the script deploy/drill has ended")
 
     async def kill(self, process: str) -> None:
@@ -133,10 +136,10 @@ class HostControl:
         await self._do("start", process)
 
     async def freeze(self, process: str) -> None:
-        await self._do("pause", process)
+        await self._do("freeze", process)
 
     async def thaw(self, process: str) -> None:
-        await self._do("unpause", process)
+        await self._do("thaw", process)
 
     async def disconnect(self, node: int) -> None:
         await self._do("disconnect", f"node-{node}")

@@ -23,8 +23,10 @@ HOLD_S: Final = 2.0
 _RETURN_S: Final = 300.0
 """A repaired process may have a long log to replay."""
 _POLL_S: Final = 0.01
-_SILENCE_NS: Final = 1_000_000_000
+_SILENCE_NS: Final = 2_000_000_000
 """A longer time without any answer is the sign of a fault, such as a frozen gateway."""
+_LATE_SIGN_NS: Final = 1_000_000_000
+"""A failover may be over this long before its first sign is seen."""
 
 Step = Callable[[], Awaitable[None]]
 
@@ -70,28 +72,30 @@ class _Plan(NamedTuple):
 
 
 class _Signs:
-    """What shows that somebody else has caused a fault."""
+    """What shows that somebody else has caused a fault. A late status of a node is no sign, because
+    a busy machine would then prove a failover."""
 
     def __init__(self, observer: ClusterObserver, traders: Sequence[Trader]) -> None:
         self.latest_ns = 0
         self._observer, self._traders = observer, traders
-        self._leader, self._away = observer.leader, observer.away
+        self._leader, self._lost = observer.leader, observer.away
         self._disconnects = _disconnects(traders)
         self._texts: list[str] = []
         self._has_seen_election = False
 
     def has_new(self) -> bool:
         """Whether there is a sign since the last call."""
-        leader, away, now_ns = self._observer.leader, self._observer.away, system.monotonic_ns()
-        texts = [f"node {node} stopped answering" for node in sorted(away - self._away)]
+        observer, now_ns = self._observer, system.monotonic_ns()
+        texts = [f"node {node} stopped answering" for node in sorted(observer.lost - self._lost)]
+        self._lost = (self._lost | observer.lost) & observer.away
         if (disconnects := _disconnects(self._traders)) > self._disconnects:
             texts.append("the FIX connection ended")
-        answered_ns = max(each.ledger.reports[-1].received_ns for each in self._traders)
-        is_new = bool(texts) or leader != self._leader or now_ns - answered_ns > _SILENCE_NS
-        self._has_seen_election |= leader not in (None, self._leader)
-        self._leader, self._away, self._disconnects = leader, away, disconnects
+        is_elected = observer.leader not in (None, self._leader)
+        self._has_seen_election |= is_elected
+        self._leader, self._disconnects = observer.leader or self._leader, disconnects
         self._texts += [text for text in texts if text not in self._texts]
-        if is_new:
+        answered_ns = max(each.ledger.reports[-1].received_ns for each in self._traders)
+        if is_new := bool(texts) or is_elected or now_ns - answered_ns > _SILENCE_NS:
             self.latest_ns = now_ns
         return is_new
 
@@ -113,12 +117,15 @@ class Faults:
         """`stop` ends each wait, apart from that for a repair."""
         self._observer, self._traders, self._stop = observer, traders, stop
         self._ledgers = [trader.ledger for trader in traders]
+        self._disconnects_before = 0
+        """The count at the start of the current fault."""
 
     async def cause(self, fault: str, control: Control, gateway: str = "") -> Incident:
         """Break a whole cluster, and return when it is repaired. `gateway` is the process that
         serves the traders."""
         old = self._observer.leader
         assert old is not None, "a whole cluster has a leader"
+        self._disconnects_before = _disconnects(self._traders)
         plan = self._plan(fault, old, control, gateway)
         incident = Incident(fault, plan.told(), old, system.monotonic_ns())
         seen_ns = None
@@ -149,6 +156,7 @@ class Faults:
         if (old := observer.leader) is None:
             return None
         signs = _Signs(observer, self._traders)
+        self._disconnects_before = _disconnects(self._traders)
         if not await until(signs.has_new, deadline_s - system.monotonic(), self._stop):
             return None
         incident = Incident("seen", "", old, signs.latest_ns)
@@ -162,8 +170,7 @@ class Faults:
         await until(is_calm, max(deadline_s - system.monotonic(), EFFECT_S), self._stop)
         incident.description = signs.description()
         if await until(has_resumed, HOLD_S):
-            # A failover may be over before its first sign is seen.
-            self._note_result(incident, incident.begun_ns - _SILENCE_NS, signs.latest_ns)
+            self._note_result(incident, incident.begun_ns - _LATE_SIGN_NS, signs.latest_ns)
         else:
             incident.problem = f"{incident.description}, and trading has not resumed"
         incident.ended_ns = signs.latest_ns
@@ -209,11 +216,10 @@ class Faults:
                     is_plural=True,
                 )
         assert fault == "gateway", fault
-        before = _disconnects(self._traders)
         return _Plan(
             "the FIX gateway {} killed",
             *kills(gateway),
-            lambda: _disconnects(self._traders) > before,
+            lambda: _disconnects(self._traders) > self._disconnects_before,
             stops_trading=True,
         )
 
@@ -246,9 +252,14 @@ class Faults:
             incident.problem = f"{incident.description}, and {late}"
 
     def _note_result(self, incident: Incident, from_ns: int, seen_ns: int) -> None:
-        resumed_ns = first_answer_after(self._ledgers, seen_ns)
-        assert resumed_ns is not None, "trading has resumed"
-        silence_ns = longest_silence_ns(self._ledgers, from_ns, resumed_ns)
+        """Clients that stay connected wait together, so all their reports measure one pause. After
+        a disconnect each returns on its own, and the longest wait counts."""
+        was_disconnected = _disconnects(self._traders) > self._disconnects_before
+        groups = [[each] for each in self._ledgers] if was_disconnected else [self._ledgers]
+        silence_ns = max(
+            longest_silence_ns(group, from_ns, first_answer_after(group, seen_ns) or seen_ns)
+            for group in groups
+        )
         incident.pause_ms = round(silence_ns / 1e6, 1)
         incident.new = self._observer.leader
 
@@ -263,9 +274,9 @@ class Faults:
         return ""
 
     def _answered_after(self, time_ns: int) -> bool:
-        """Whether a node leads, and a request that was sent after this time has its answer."""
+        """Whether a node leads, and each client has the answer to a request after this time."""
         is_led = self._observer.leader is not None
-        return is_led and first_answer_after(self._ledgers, time_ns) is not None
+        return is_led and all(first_answer_after([each], time_ns) for each in self._ledgers)
 
     def _is_whole(self) -> bool:
         clients = [each.client for each in self._traders if isinstance(each.client, FixClient)]

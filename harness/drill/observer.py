@@ -73,6 +73,13 @@ class ClusterObserver:
         """The nodes that do not answer."""
         return {*self.config.node_ids} - self.statuses.keys()
 
+    @property
+    def lost(self) -> set[int]:
+        """The nodes that do not answer, and that the others do not hear either. A node that is only
+        slow keeps its connections."""
+        heard = {peer for each in self.statuses.values() for peer in each["peers_connected"]}
+        return self.away - heard if self.statuses else set()
+
     def is_whole(self) -> bool:
         """Whether one node leads, and all others follow it closely."""
         terms = {each["term"] for each in self.statuses.values()}

@@ -15,7 +15,7 @@ from replicated_exchange.cluster.waits import wait_at_most
 from replicated_exchange.exchange import pairs
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.config.partitions import FOLDER_PREFIX
-from replicated_exchange.exchange.config.process_table import FIX
+from replicated_exchange.exchange.config.process_table import FIX, POST_TRADE
 from replicated_exchange.exchange.elections import recent_elections
 from replicated_exchange.exchange.http_client import CONNECT_ERRORS
 from replicated_exchange.exchange.nodes import Nodes
@@ -45,6 +45,8 @@ _CALM_S: Final = 1.5
 """Trading without a fault, before each fault and after the last one."""
 _SETTLE_S: Final = 30.0
 """For the last answers, and for the last messages of the feed."""
+_LEADER_S: Final = 5.0
+"""How long a busy machine may hide the leader, at the start and at the end."""
 _RECONNECT_S: Final = 35.0
 """QuickFIX connects again after 30 s by default."""
 _DISCONNECTING: Final = ("gateway", "two-nodes")
@@ -84,6 +86,13 @@ async def examine(config: Config, symbol: str, wishes: Wishes) -> Setup:
             f"{unknown[0]} is no FIX session of this exchange: name two sessions that no member "
             "uses with --maker and --taker"
         )
+    home = config.of_partition(0)
+    reasons = await pairs.reasons_of(home, home.processes(POST_TRADE))
+    if reasons and set(reasons.values()) == {"no answer"}:
+        raise Obstacle(
+            "the post-trade process does not answer, so the drill could not compare its store: "
+            "start it first"
+        )
     maker, taker = await choose(market, wishes, [symbol])
     for name in (maker.name, taker.name):
         orders = await resting_orders(config, name)
@@ -121,13 +130,15 @@ class ClusterDrill:
         result = self._result
         async with contextlib.AsyncExitStack() as stack:
             await stack.enter_async_context(self._observer.running())
-            if not await until(self._observer.is_whole, 2 * _CALM_S):
+            if not await until(self._observer.is_whole, _LEADER_S):
                 silent = f" (no answer from node {joined(sorted(self._observer.away))})"
                 raise Obstacle(
                     f"not all nodes are up and level{silent * bool(self._observer.away)}, so a "
-                    "fault could stop the exchange: repair what `exchange status` shows first"
+                    "fault could stop the exchange: first restart the nodes that "
+                    "`exchange status` shows as down"
                 )
             tape, from_ns = await self._start(stack)
+            await wait_at_most(self.stop, _CALM_S)
             for fault in faults:
                 gateway = await self._serving_gateway()
                 if not await until(self._observer.is_whole, EFFECT_S) or self.stop.is_set():
@@ -204,7 +215,6 @@ class ClusterDrill:
         self._tell(
             f"{names} trade {result.symbol}. Node {leader.node} leads in term {leader.term}."
         )
-        await wait_at_most(self.stop, _CALM_S)
         return tape, from_ns
 
     async def _log_on(self, trader: DrillTrader) -> None:
@@ -262,6 +272,13 @@ class ClusterDrill:
         """Others may still trade. So the feed is read first, and the store up to a later event."""
         result = self._result
         result.ended_ns = system.monotonic_ns()
+        if not await until(lambda: self._observer.leader is not None, _LEADER_S):
+            for trader in self._traders:
+                await trader.stop_trading()
+            waiting = counted(sum(len(each.unanswered) for each in self._ledgers), "request")
+            problem = f"no node leads, so the outcome of {waiting} is not known yet"
+            result.checks.append(Check("answers", "", [f"{problem}, and nothing is compared"]))
+            return
         await self._end_trading()
         requests = sum(len(each.requests) for each in self._ledgers)
         summary = f"{requests:,} requests, each answered once"

@@ -119,10 +119,16 @@ async def start_drill(containers: Containers, *words: str) -> asyncio.subprocess
 
 def states(containers: Containers) -> set[str]:
     """The states of all containers, each with the number of its networks."""
-    template = "{{.State.Status}}/{{len .NetworkSettings.Networks}}"
-    return set(
-        run("docker", "inspect", "-f", template, *map(containers.container, SERVICES)).split()
-    )
+    template = "{{.State.Status}} {{len .NetworkSettings.Networks}} {{.State.Pid}}"
+    ids, found = map(containers.container, (*NODES, "gateway-fix")), set()
+    for line in run("docker", "inspect", "-f", template, *ids).splitlines():
+        state, networks, pid = line.split()
+        with suppress(OSError):  # a process may end meanwhile
+            for child in Path(f"/proc/{pid}/task/{pid}/children").read_text().split():
+                if "(stopped)" in Path(f"/proc/{child}/status").read_text():
+                    state = "frozen"
+        found.add(f"{state}/{networks}")
+    return found
 
 
 async def trade_until_disconnected(engine: QuickFixJ) -> list[str]:
@@ -383,7 +389,7 @@ def test_market_data_hears_the_feed_again_after_a_network_cut(containers: Contai
     asyncio.run(hears_again())
 
 
-@pytest.mark.parametrize(("fault", "state"), [("freeze", "paused/1"), ("cut", "running/0")])
+@pytest.mark.parametrize(("fault", "state"), [("freeze", "frozen/1"), ("cut", "running/0")])
 def test_ctrl_c_in_the_drill_leaves_all_running(
     containers: Containers, fault: str, state: str
 ) -> None:
@@ -398,12 +404,13 @@ def test_ctrl_c_in_the_drill_leaves_all_running(
     code, output = asyncio.run(interrupt())
     assert (code, "INTERRUPTED: all processes run again" in output) == (130, True), output
     assert states(containers) == {"running/1"}
+    assert "unhealthy" not in {containers.health(node)["Status"] for node in NODES}
 
 
 @pytest.mark.parametrize(
     ("words", "answer", "code", "sentence"),
     [
-        ("", b"", 1, "there is no terminal: add --yes"),
+        ("", b"", 130, "there is no terminal: add --yes"),
         ("", b"n\n", 1, "nothing was broken"),
         ("--fault none", b"", 2, "'none' is not one of 'kill'"),
         ("--page /no/folder/x.html", b"", 2, "cannot be written: choose another file"),
@@ -429,6 +436,7 @@ def test_the_drill_says_where_it_runs(containers: Containers) -> None:
     inside = "docker", "exec", containers.container("cli"), "exchange", "cluster", "drill", "--yes"
     assert "run deploy/drill on their host" in errors_of(*inside)
     assert "docker compose up -d --wait" in errors_of("deploy/drill", COMPOSE_PROJECT_NAME="none")
+    assert "--watch" in run("deploy/drill", "--help")
     ids = run(*containers.compose, "ps", "--all", "--quiet").split()
     assert "docker.sock" not in run("docker", "inspect", "-f", "{{.Mounts}}", *ids)
 

@@ -291,7 +291,10 @@ def _sessions_that_stay(config: Config, held: ReplicatedConfiguration) -> list[s
     """A sentence about the sessions to which the file gives another account."""
     wanted = config.sessions
     stay = [f"{name} ({own})" for name, own in held.sessions if wanted.get(name, own) != own]
-    remedy = "give the new account's session another name"
+    remedy = (
+        "give the new account's session another name. Put the old account back before a gateway "
+        "restarts, or the session's orders will be rejected"
+    )
     return [f"these sessions stay with their accounts: {listed(stay)}; {remedy}"] if stay else []
 
 

@@ -212,3 +212,15 @@ def test_containers_with_other_settings_are_reported(tmp_path, monkeypatch, edit
         assert [each[0] for each in found] == [f"{expected}: gateway-fix"] * bool(key)
         assert all("docker compose restart" in each[2] for each in found)
     assert volumes.settings_warnings(load(source)) == [], "it reads the file when it starts"
+
+
+@pytest.mark.embedded
+async def test_apply_advises_no_restart_for_an_account_that_cannot_change(tmp_path):
+    async with embedded_exchange(tmp_path) as exchange:
+        await exchange.verb("sessions", "add", "MYFIRM")
+        with exchange.config.source.open("a") as file:
+            file.write('[[fix_sessions]]\ncomp_id = "MYFIRM"\naccount = "ACC3"\n')
+        output = await exchange.output("config", "apply")
+    assert "MYFIRM (MYFIRM)" in output
+    assert "Put the old account back before a gateway restarts" in output
+    assert "needs a restart" not in output

@@ -128,7 +128,7 @@ def test_it_watches_the_faults_and_the_engine_of_the_user(config):
 
 @pytest.mark.parametrize(
     ("process", "sign", "least_ms"),
-    [("gateway-fix", "the answers stopped", 1_900), ("node-{}", "node {} stopped answering", 50)],
+    [("gateway-fix", "the answers stopped", 3_900), ("node-{}", "node {} stopped answering", 50)],
 )
 def test_it_sees_the_whole_pause_of_a_frozen_process(config, process, sign, least_ms):
     with started(config, "--watch", first_lines=2) as drill:
@@ -136,7 +136,7 @@ def test_it_sees_the_whole_pause_of_a_frozen_process(config, process, sign, leas
         pid = pids(config)[process.format(leader)]
         os.kill(pid, signal.SIGSTOP)
         try:
-            time.sleep(2)  # the length of the fault
+            time.sleep(4)  # the length of the fault
         finally:
             os.kill(pid, signal.SIGCONT)
         seen = drill.stdout.readline()
@@ -144,6 +144,42 @@ def test_it_sees_the_whole_pause_of_a_frozen_process(config, process, sign, leas
         assert drill.wait() == 0
     assert seen.startswith(f"{sign.format(leader)}: leader "), seen
     assert int(seen.split()[-2].replace(",", "")) >= least_ms, seen
+
+
+def test_a_node_whose_status_is_late_is_no_fault(config):
+    """Its pages have a process of their own, which a busy machine may starve."""
+    node = pids(config)["node-1"]
+    children = Path(f"/proc/{node}/task/{node}/children").read_text().split()
+    [pages] = [one for one in children if "node.pages" in Path(f"/proc/{one}/cmdline").read_text()]
+    with started(config, "--watch", first_lines=2) as drill:
+        os.kill(int(pages), signal.SIGSTOP)
+        try:
+            time.sleep(2)  # the length of the delay
+        finally:
+            os.kill(int(pages), signal.SIGCONT)
+        drill.send_signal(signal.SIGINT)
+        assert "stopped answering" not in drill.stdout.read()
+
+
+def test_a_watch_that_ends_without_a_majority_claims_no_loss(config):
+    with started(config, "--watch", first_lines=2) as drill:
+        for node in (1, 2):
+            os.kill(pids(config)[f"node-{node}"], signal.SIGKILL)
+        time.sleep(2)  # the length of the fault
+        drill.send_signal(signal.SIGINT)
+        output = drill.stdout.read()
+        assert drill.wait() == 1
+    assert typed(config, "up", "--detach").returncode == 0
+    assert "no node leads, so the outcome of " in output
+    assert "never answered" not in output
+
+
+def test_it_does_not_start_without_the_post_trade_process(config):
+    os.kill(pids(config)["posttrade"], signal.SIGTERM)
+    until(lambda: pids(config)["posttrade"] is None, "it has ended")
+    done = typed(config, *DRILL, "--yes")
+    assert typed(config, "up", "--detach").returncode == 0
+    assert (done.returncode, "post-trade process does not answer" in done.stderr) == (1, True)
 
 
 def test_a_watch_without_a_fault_fails(config):
