@@ -128,7 +128,7 @@ def remove(config: Config, comp_id: str, yes: bool) -> None:
     rest = Added(before.accounts, tuple(t for t in before.fix_sessions if t["comp_id"] != comp_id))
     if comp_id in load(config.source, rest).sessions:
         raise Failed(
-            f"{comp_id} is in {FILE_NAME}: delete it there, and run `exchange config apply`"
+            f"{comp_id} is in {FILE_NAME}: take its table out, and run `exchange config apply`"
         )
     if rest == before:
         raise Failed(f"no session {comp_id} was added: `exchange sessions` shows all sessions")

@@ -791,6 +791,7 @@ def test_small_windows_reach_every_part(desk: Desk) -> None:
         lists = await page.get_by_role("tab").all()
         assert len({(await each.bounding_box())["y"] for each in lists}) == 1
         await tabs.filter(has_text="Trade").click()
+        await expect(desk.price).to_be_visible()  # the page is drawn after the click has returned
         price, effect, send = [
             await each.bounding_box() for each in (desk.price, page.locator(".effect"), desk.send)
         ]
