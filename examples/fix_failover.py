@@ -5,6 +5,8 @@
 One session sells a share, and another one buys it, 50 times a second. Kill the leader meanwhile:
 the sessions stay, and one answer is late. The exit code is 1 if an order is rejected, or if a
 report is missing or repeated. The book must have no order at this price or a better one.
+
+It does not check that a failover has happened. `exchange cluster drill` does.
 """
 
 import argparse

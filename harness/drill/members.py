@@ -21,6 +21,8 @@ NAME_PREFIX: Final = "drill-"
 """Starts the client order IDs of all drills."""
 _RATE_PER_S: Final = 100.0
 _TURN_S: Final = 0.004
+_CONNECT_S: Final = 1.0
+"""An attempt to reach a killed container would otherwise add seconds to the measured pause."""
 _RESTING_MAX: Final = 40
 _PAGE: Final = 500
 _BUY, _SELL = "1", "2"
@@ -64,6 +66,7 @@ class DrillTrader(Trader):
             target_comp_id=login.target_comp_id,
             spare=next(iter(login.addresses[1:]), None),
         )
+        client.connect_timeout_s = _CONNECT_S
         ledger.attach(client)
         return ledger, client
 

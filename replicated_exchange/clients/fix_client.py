@@ -123,6 +123,8 @@ class FixClient:
         self.clock_ns = system.client_time_ns
         self.traffic = Traffic()
         self.disconnects = 0
+        self.connect_timeout_s: float | None = None if spare is None else heartbeat_s
+        """Without it, an attempt to reach a host that is gone lasts as long as TCP tries."""
         self.last_logout_text = ""
         self._on_message = on_message
         self._heartbeat_s = heartbeat_s
@@ -218,7 +220,7 @@ class FixClient:
         while not self._stopping:
             self._closed.clear()
             try:
-                async with asyncio.timeout(self._spare and self._heartbeat_s):
+                async with asyncio.timeout(self.connect_timeout_s):
                     _, connection = await loop.create_connection(
                         lambda: Connection(self), *self.address, **self._tls
                     )

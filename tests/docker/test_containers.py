@@ -428,6 +428,12 @@ def test_the_drill_refuses(
     assert (found, sentence in errors) == (code, True), errors
 
 
+def test_the_examples_run_in_the_container_for_commands(containers: Containers) -> None:
+    example = "python", "/examples/fix_failover.py", "--host", "gateway-fix", "--trades", "5"
+    output = run("docker", "exec", containers.container("cli"), *example, "INTC", "24.00")
+    assert "0 reports missing, 0 repeated" in output
+
+
 def test_the_drill_says_where_it_runs(containers: Containers) -> None:
     def errors_of(*line: str, **environment: str) -> str:
         options: dict[str, Any] = {"cwd": ROOT, "env": os.environ | environment, "text": True}
