@@ -350,7 +350,9 @@ async def test_the_logs_and_the_elections_follow_a_leader_that_is_cut_off(lab: O
     name = f"node-{old}"
 
     def delay_s(sender: Any, receiver: Any) -> float:
-        return 1e6 if sender and sender.name == name and receiver.name.startswith("node") else 0.0
+        """Both directions, or the new leader would soon replace the entry that is not committed."""
+        ends = (sender.name, receiver.name) if sender else ()
+        return 1e6 if name in ends and all(each.startswith("node") for each in ends) else 0.0
 
     client = FixClient(exchange.config.fix_address("CLIENT7"), "CLIENT7", lambda *_: None)
     async with opened(f"{lab.url}/#/nodes") as page:
