@@ -5,22 +5,22 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import json
 import re
-import secrets
 import time
-from collections import Counter, deque
+from collections import Counter, defaultdict, deque
 from dataclasses import dataclass, field
 from functools import partial
 from multiprocessing.connection import Connection
 from pathlib import Path
 from typing import Any, Final, NamedTuple, cast
 
+from replicated_exchange.cluster.server.http_library import aiohttp, tcp_connector
 from replicated_exchange.cluster.settings import Address
 from replicated_exchange.exchange.output import say
 from replicated_exchange.exchange.processes import resident_bytes
 from replicated_exchange.gateway.http.amounts import parse_time
 from replicated_exchange.gateway.http.api_keys import NewKey
+from replicated_exchange.gateway.http.authentication import KEY_HEADER, SECRET_HEADER
 from replicated_exchange.harness.bench.child import Child, child
 from replicated_exchange.harness.bench.figures import (
     NS_PER_MS,
@@ -30,10 +30,14 @@ from replicated_exchange.harness.bench.figures import (
     percentiles,
 )
 from replicated_exchange.harness.bench.rig import hashes_equal, temporary_exchange, with_durability
-from replicated_exchange.harness.bench.usage import count_commands, cpu_by_process, python_share
+from replicated_exchange.harness.bench.usage import (
+    by_role,
+    count_commands,
+    cpu_by_process,
+    python_share,
+)
+from replicated_exchange.harness.bench.web_flow import ACCOUNTS, FLOWS
 from replicated_exchange.harness.bench.web_readers import (
-    SHARES,
-    SYMBOLS,
     Heard,
     StreamClient,
     read_ticks,
@@ -42,7 +46,6 @@ from replicated_exchange.harness.bench.web_readers import (
 from replicated_exchange.harness.local import WITH_WEB, LocalExchange, LocalExchangeError
 from replicated_exchange.harness.users import add_user
 
-ACCOUNTS: Final = ("ACC1", "ACC2")
 _IDLE_ACCOUNT: Final = "ACC3"
 _IDLE_PER_KEY: Final = 10_000
 _GATEWAY: Final = "gateway-web-1"
@@ -53,6 +56,7 @@ _CHANGES: Final = WITH_WEB | {
 }
 _LATE_S: Final = 30.0
 _LAST_TICK_S: Final = 1.5
+_METHODS: Final = {"enter": "POST", "replace": "PATCH", "cancel": "DELETE"}
 _ANSWER: Final = re.compile(rb'{"type":"ANSWER","id":(\d+),"status":(\d+)')
 _ORDER: Final = re.compile(rb'"orderId":"(\d+)".*"symbol":"(\w+)".*"timestamp":"([^"]+)"')
 
@@ -76,6 +80,8 @@ class WebLoad(NamedTuple):
     """Each REST request has a header of its own, so none repeats the head of another."""
     interval_ms: int = 20
     idle: int = 0
+    flow: str = "pairs"
+    """One of FLOWS."""
 
 
 @dataclass
@@ -84,6 +90,8 @@ class Result:
 
     latencies_ns: list[int] = field(default_factory=list)
     answers: Counter[str] = field(default_factory=Counter)  # by HTTP status
+    wrong: Counter[str] = field(default_factory=Counter)  # by their fault, also of the warm-up
+    open_orders: int | None = None  # that the exchange must have
     order_ids: int = 0  # different ones, of the answers 201
     sent: int = 0
     took_s: float = 0.0
@@ -107,17 +115,34 @@ async def run_web(load: WebLoad) -> Facts:
         watching = [(await add_user(exchange, name, _IDLE_ACCOUNT)).key for name in names]
         say(f"ready: {load.rate} orders/s for {load.seconds:g} s, {load.readers} readers")
         counts = await count_commands(exchange)
+        leader_id = await exchange.leader()
         try:
-            facts = await asyncio.to_thread(_measure, exchange, keys, watching, load)
+            facts, expected = await asyncio.to_thread(_measure, exchange, keys, watching, load)
         except EOFError:
             raise LocalExchangeError("the clients have died: see the trace above") from None
+        used = {name: us for name, us in facts["cpu_us_per_order"].items() if name != "nodes"}
+        facts["cpu_us_by_role"] = by_role(used | {"total": sum(used.values())}, leader_id)
+        if expected is not None and (listed := await _open_orders(exchange, keys)) != expected:
+            facts["problems"].append(f"the gateway lists {listed} open orders, not {expected}")
         facts["python_share"] = await python_share(exchange, counts)
         return facts | {"hash_equal": await hashes_equal(exchange)}
 
 
+async def _open_orders(exchange: LocalExchange, keys: list[NewKey]) -> int:
+    """The open orders of these users, according to the gateway's journal."""
+    url, count = f"http://{exchange.config.addresses.web[0]}/v1/orders?status=OPEN&limit=1", 0
+    async with aiohttp.ClientSession(connector=tcp_connector()) as http:
+        for key in keys:
+            headers = {KEY_HEADER: key.key_id, SECRET_HEADER: key.secret}
+            async with http.get(url, headers=headers) as answer:
+                count += (await answer.json()).get("total", 0)
+    return count
+
+
 def _measure(
     exchange: LocalExchange, keys: list[NewKey], watching: list[NewKey], load: WebLoad
-) -> Facts:
+) -> tuple[Facts, int | None]:
+    """The figures, and the number of orders that must be open."""
     address, gateway = exchange.config.addresses.web[0], exchange.pid(_GATEWAY)
     assert gateway is not None, "the exchange has started"
     with contextlib.ExitStack() as children:
@@ -147,14 +172,11 @@ def _measure(
     used = {name: after[name] - before[name] for name in after}
     used["nodes"] = sum(value for name, value in used.items() if name.startswith("node-"))
     p95 = sorted(result.latencies_ns)[int(0.95 * count)] / NS_PER_MS if count else None
-    problems = [
-        f"{number} requests were answered {status!r}"
-        for status, number in result.answers.items()
-        if status != "201"
-    ]
+    problems = [f"{number} requests {fault}" for fault, number in result.wrong.items()]
     problems += [f"the gateway has closed {closed} WebSockets"] if closed else []
     problems += [f"{heard.unseen} changes have not reached a reader"] if heard.unseen else []
-    return {
+    facts = {
+        "flow": load.flow,
         "rate": load.rate,
         "entry": "stream" if load.stream else "rest",
         "orders_per_s": round(count / result.took_s),
@@ -163,6 +185,7 @@ def _measure(
             for key, value in percentiles(result.latencies_ns, NS_PER_US).items()
         }
         | {"p95": None if p95 is None else round(p95, 2)},
+        "ack_us": percentiles(result.latencies_ns, NS_PER_US),
         "readers": load.readers,
         "interval_ms": load.interval_ms,
         "messages_heard": heard.messages,
@@ -181,6 +204,7 @@ def _measure(
         "durability": load.durability,
         "host": host_facts(),
     }
+    return facts, result.open_orders
 
 
 async def _send_orders(
@@ -202,44 +226,50 @@ async def _send_orders(
 
 
 class _Orders:
-    """Sends orders when they are due, each on the WebSocket of its account or on a connection that
-    waits for nothing. Two in a row trade with each other."""
+    """Sends requests when they are due, each on the WebSocket of its account or on a connection
+    that waits for nothing. A request that needs an earlier answer waits for it, and that time
+    counts as its latency."""
 
     def __init__(self, address: Address, keys: list[NewKey], load: WebLoad) -> None:
-        self._rate, self._has_ids = load.rate, load.request_ids
-        self._heads = [
-            f"POST /v1/orders HTTP/1.1\r\nHost: {address}\r\nContent-Type: application/json\r\n"
-            f"APCA-API-KEY-ID: {key.key_id}\r\nAPCA-API-SECRET-KEY: {key.secret}\r\n"
-            "Content-Length: "
+        self._rate, self._has_ids = load.rate, load.request_ids or load.flow == "market"
+        self._flow = FLOWS[load.flow]()
+        self._headers = [
+            f"Host: {address}\r\n{KEY_HEADER}: {key.key_id}\r\n{SECRET_HEADER}: {key.secret}\r\n"
             for key in keys
         ]
         self.free: deque[_Client] = deque()
         self.sockets: list[_Socket] = []
         self._accepted: list[bytes] = []
-        self._due: deque[tuple[int, bytes]] = deque()
-        self._run = secrets.token_hex(4)
+        self._wrong = Counter[str]()
+        self._count = 0
+        self._due_ns: dict[int, int] = {}
+        """By the number of each request that has no answer."""
+        self._waiting_for: defaultdict[int, list[int]] = defaultdict(list)
+        self._unsent: deque[tuple[int, bytes]] = deque()
 
     async def send_for(self, seconds: float) -> Result:
         """Send what is due, then wait for the answers."""
-        self._result = result = Result()
+        self._result = result = Result(wrong=self._wrong)
         earlier = len(self._accepted)
         self._complete = asyncio.Event()
-        self.begun_ns = time.perf_counter_ns()
+        begun_ns = time.perf_counter_ns()
         count = int(self._rate * seconds)
         interval_ns = 1e9 / self._rate
         while result.sent < count:
             self._complete.clear()
-            due = min(count, int((time.perf_counter_ns() - self.begun_ns) / interval_ns) + 1)
+            due = min(count, int((time.perf_counter_ns() - begun_ns) / interval_ns) + 1)
             while result.sent < due:
-                due_ns = self.begun_ns + int(result.sent * interval_ns)
-                self._add(result.sent, due_ns)
+                self._due_ns[self._count] = begun_ns + int(result.sent * interval_ns)
+                self._add(self._count)
+                self._count += 1
                 result.sent += 1
             self.send()
             await asyncio.sleep(0.0005)
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(_LATE_S):
                 await self._complete.wait()
-        result.took_s = (time.perf_counter_ns() - self.begun_ns) / 1e9
+        result.took_s = (time.perf_counter_ns() - begun_ns) / 1e9
+        result.open_orders = self._flow.open_orders
         orders = [found.groups() for found in map(_ORDER.search, self._accepted) if found]
         result.order_ids = len({order_id for order_id, _, _ in orders[earlier:]})
         for _, symbol, entered in orders:
@@ -247,35 +277,42 @@ class _Orders:
             times_ns.append(parse_time(entered.decode()) or 0)
         return result
 
-    def _add(self, number: int, due_ns: int) -> None:
-        order = {
-            "symbol": SYMBOLS[number // 2 % len(SYMBOLS)],
-            "side": ("SELL", "BUY")[number % 2],
-            "quantity": SHARES,
-            "price": "100.00",
-            "clientOrderId": f"{self._run}-{self.begun_ns}-{number}",
-        }
-        body = json.dumps(order)
+    def _add(self, number: int) -> None:
+        for earlier in self._flow.needs(number):
+            if earlier in self._due_ns:
+                self._waiting_for[earlier].append(number)
+                return
+        action, order_id, body = self._flow.request(number)
         if self.sockets:
-            message = f'{{"action":"enter","id":{due_ns - self.begun_ns},"order":{body}}}'
+            fields = f',"orderId":"{order_id}"' if order_id else ""
+            fields += f',"order":{body}' if body else ""
+            message = f'{{"action":"{action}","id":{number}{fields}}}'
             self.sockets[number % 2].write(message.encode())
-        else:
-            own = f"X-Request-Id: {due_ns}\r\n" if self._has_ids else ""
-            request = f"{self._heads[number % 2]}{len(body)}\r\n{own}\r\n{body}"
-            self._due.append((due_ns, request.encode()))
+            return
+        path = f"/v1/orders/{order_id}" if order_id else "/v1/orders"
+        head = f"{_METHODS[action]} {path} HTTP/1.1\r\n{self._headers[number % 2]}"
+        if body:
+            head += f"Content-Type: application/json\r\nContent-Length: {len(body)}\r\n"
+        if self._has_ids:
+            head += f"X-Request-Id: {self._due_ns[number]}\r\n"
+        self._unsent.append((number, f"{head}\r\n{body}".encode()))
 
     def send(self) -> None:
         """Give what is due to connections that are free."""
-        while self._due and self.free:
-            due_ns, request = self._due.popleft()
-            self.free.popleft().send(due_ns, request)
+        while self._unsent and self.free:
+            self.free.popleft().send(*self._unsent.popleft())
 
-    def answered(self, due_ns: int, status: str, body: bytes) -> None:
-        """An order has its answer."""
-        self._result.latencies_ns.append(time.perf_counter_ns() - due_ns)
+    def answered(self, number: int | None, status: str, body: bytes) -> None:
+        """A request has its answer. None: the answer does not say which one."""
+        number = next(iter(self._due_ns)) if number is None else number
+        self._result.latencies_ns.append(time.perf_counter_ns() - self._due_ns.pop(number))
         self._result.answers[status] += 1
+        if fault := self._flow.check(number, status, body):
+            self._wrong[fault] += 1
         if status == "201":
             self._accepted.append(body)
+        for later in self._waiting_for.pop(number, ()):
+            self._add(later)
         if len(self._result.latencies_ns) == self._result.sent:
             self._complete.set()
 
@@ -286,14 +323,14 @@ class _Client(asyncio.Protocol):
     def __init__(self, orders: _Orders) -> None:
         self._orders = orders
         self._data = b""
-        self._due_ns = 0
+        self._number = 0
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = cast(asyncio.Transport, transport)
 
-    def send(self, due_ns: int, request: bytes) -> None:
-        """Send a request that was due at this time."""
-        self._due_ns = due_ns
+    def send(self, number: int, request: bytes) -> None:
+        """Send the request with this number."""
+        self._number = number
         self._transport.write(request)
 
     def data_received(self, data: bytes) -> None:
@@ -304,7 +341,7 @@ class _Client(asyncio.Protocol):
         length = int(head.lower().partition(b"content-length: ")[2].partition(b"\r\n")[0])
         if len(body) >= length:
             self._data = b""
-            self._orders.answered(self._due_ns, head[9:12].decode(), body)
+            self._orders.answered(self._number, head[9:12].decode(), body)
             self._orders.free.append(self)
             self._orders.send()
 
@@ -322,6 +359,6 @@ class _Socket(StreamClient):
 
     def on_text(self, text: bytes) -> None:
         if answer := _ANSWER.match(text):
-            self._orders.answered(self._orders.begun_ns + int(answer[1]), answer[2].decode(), text)
+            self._orders.answered(int(answer[1]), answer[2].decode(), text)
         elif b'"ERROR"' in text:  # an earlier release
-            self._orders.answered(time.perf_counter_ns(), "ERROR", text)
+            self._orders.answered(None, "ERROR", text)

@@ -77,7 +77,7 @@ _PROGRAM = click.Path(path_type=Path, exists=True, dir_okay=False, executable=Tr
 _PROGRAM_IS = "the `exchange` command of another installation, such as old/.venv/bin/exchange"
 _VERSION_TIMEOUT_S = scaled(60)
 _FLOWS = click.Choice(["plain", "self-trade", "mixed", "sweeps"])
-_COMPARABLE = ["sustained", "throughput", "latency", "fanout"]
+_COMPARABLE = ["sustained", "throughput", "latency", "fanout", "web"]
 
 
 def _installation(ctx: click.Context, param: click.Parameter, path: Path | None) -> Path | None:
@@ -697,7 +697,15 @@ def stalls(only: tuple[str, ...], as_json: bool, **options: Any) -> int:
 @click.option(
     "--request-ids",
     is_flag=True,
-    help="Give each REST request a header of its own, which rules out the gateway's shorter way.",
+    help="Give each REST request a header of its own.",
+)
+@click.option(
+    "--flow",
+    type=click.Choice(["pairs", "plain", "market"]),
+    default="pairs",
+    show_default=True,
+    help="pairs: only new orders, half of which trade. plain: the usual mix of orders, cancels and "
+    "changes. market: that mix with UUIDs, request IDs, GTD orders and stops.",
 )
 @click.option("--stream", is_flag=True, help="Send the orders over one WebSocket per account.")
 @_number(
@@ -711,12 +719,14 @@ def stalls(only: tuple[str, ...], as_json: bool, **options: Any) -> int:
 def web(warm_up: float, **options: Any) -> Run:
     """Measure web orders and ticks at a fixed rate.
 
-    Half of the orders trade. The latency runs from the time at which an order was due until its
-    complete response, including the fills. `tick_us` runs from an order's entry into the log until
-    a reader has the first tick that includes the order.
+    The latency runs from the time at which a request was due until its complete response,
+    including the fills. `tick_us` runs from an order's entry into the log until a reader has the
+    first tick that includes the order.
     """
     from replicated_exchange.harness.bench.web import WebLoad, run_web
 
+    if options["readers"] and options["flow"] != "pairs":
+        raise click.UsageError("--readers needs --flow pairs, in which each order changes a tick")
     return run_web(WebLoad(warm_up_s=warm_up, **options))
 
 

@@ -61,15 +61,15 @@ def test_over_rest_only_a_repeated_order_id_is_a_duplicate(
     answers: list[str], duplicated: int
 ) -> None:
     key: Any = SimpleNamespace(key_id="id", secret="secret")
-    load: Any = SimpleNamespace(rate=100 * len(answers), request_ids=False)
+    load: Any = SimpleNamespace(rate=100 * len(answers), request_ids=False, flow="pairs")
     orders = web._Orders(Address("127.0.0.1", 1), [key, key], load)
     waiting = iter(answers)
 
-    def send(due_ns: int, request: bytes) -> None:
+    def send(number: int, request: bytes) -> None:
         status, order_id = next(waiting).split(" ")
         order = f'{{"orderId":"{order_id}","symbol":"AAPL","timestamp":"2030-01-01T00:00:00Z"}}'
         body = order if order_id else '{"error":"refused"}'
-        asyncio.get_running_loop().call_soon(orders.answered, due_ns, status, body.encode())
+        asyncio.get_running_loop().call_soon(orders.answered, number, status, body.encode())
         orders.free.append(client)
 
     client: Any = SimpleNamespace(send=send)
