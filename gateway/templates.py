@@ -18,7 +18,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from enum import StrEnum
-from typing import Any, TypeAlias
+from typing import Any, Final, TypeAlias
 
 from replicated_exchange.cluster.codec import array_head, pack
 from replicated_exchange.cluster.server import bugs
@@ -35,8 +35,11 @@ class Form(StrEnum):
     TEXT = "t"
     NUMBER = "n"
     PRICE = "p"
-    AVERAGE_PRICE = "a"
+    AVERAGE_PRICE = "a"  # cum_value, divided by the cum_qty that is two slots before it
     TIMESTAMP = "m"
+    CANCELED_QTY = "c"  # a quantity without the cum_qty and the leaves_qty in the next two slots
+    LOW_PRICE = "l"  # the two ends of a price band, which is the text `low-high`
+    HIGH_PRICE = "h"
 
 
 Variable: TypeAlias = tuple[Form, int]
@@ -50,6 +53,9 @@ Template: TypeAlias = list[tuple[bytes, Form, int]]
 Lesson: TypeAlias = Template | int | None
 """Python's answer about a new key. A number has a bit for each variable that must join the key; the
 core then asks again. None: Python translates these messages itself."""
+
+NOT_NOW: Final = False
+"""The Lesson that leaves one message to Python. The core asks again at the next one."""
 
 
 def number_mark(slot: int, trial: int) -> int:

@@ -428,8 +428,7 @@ def fix_frames(data: bytes, start: int, longest: int, /) -> tuple[int, int]:
     """The end and the number of the intact FIX frames that follow each other from `start` on."""
 
 def fix_commands(
-    templates: Templates,
-    rules: bytes,
+    translator: tuple[Templates, bytes, str, str],
     data: bytes,
     start: int,
     stop: int,
@@ -441,8 +440,7 @@ def fix_commands(
     stopped, the number of commands, that of the cancels among them, and the packed commands."""
 
 def fix_routed_commands(
-    templates: Templates,
-    rules: bytes,
+    translator: tuple[Templates, bytes, str, str],
     data: bytes,
     start: int,
     stop: int,
@@ -452,8 +450,8 @@ def fix_routed_commands(
     allowance: tuple[int, int, int, int, int],
     /,
 ) -> tuple[int, int, int, list[tuple[int, int, bytes]]]:
-    """The same for a common session. It stops at a symbol that `placement` lacks, or whose
-    partition has got as many commands as `rooms` allows. The last value has a row for each
+    """The same for a common session. It stops at a list, and at a symbol that `placement` lacks or
+    whose partition has got as many commands as `rooms` allows. The last value has a row for each
     partition: the number of commands, the MsgSeqNum of the first, and the packed commands.
 
     `ids` has sets for each partition. A ClOrdID is added to the first set of its partition, and the

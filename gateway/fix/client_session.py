@@ -33,10 +33,7 @@ from replicated_exchange import native
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.gateway.fix.application.dialects import DIALECTS, Dialect
 from replicated_exchange.gateway.fix.application.open_requests import Listings, Notes
-from replicated_exchange.gateway.fix.application.request_templates import (
-    request_templates,
-    rules_of,
-)
+from replicated_exchange.gateway.fix.application.request_templates import RequestTemplates
 from replicated_exchange.gateway.fix.application.requests import Sender
 from replicated_exchange.gateway.fix.connection import Connection
 from replicated_exchange.gateway.fix.receipts import Receipt
@@ -149,8 +146,8 @@ class ClientSession:
     """
 
     __slots__ = (
-        "__dict__", "_rules", "_templates", "connection", "fix", "news_logon_seq", "notes",
-        "opening", "store", "unanswered", "unprocessed_from", "waits",
+        "__dict__", "connection", "fix", "news_logon_seq", "notes", "opening", "store",
+        "translator", "unanswered", "unprocessed_from", "waits",
     )  # fmt: skip
 
     def __init__(
@@ -160,6 +157,7 @@ class ClientSession:
         store: SessionStore,
         traffic: Traffic,
         receipt: Receipt,
+        templates: RequestTemplates,
     ) -> None:
         self.settings = settings
         self.store = store
@@ -203,6 +201,7 @@ class ClientSession:
         self.is_open_in_cluster = False
         self.close_pending = False
         self._gateway = gateway
+        self._templates = templates
         self._day_began_ns = 0
         self._currency: str = DEFAULT_CURRENCY
         self._zone: tzinfo | None = None
@@ -225,8 +224,7 @@ class ClientSession:
             self._currency,
         )
         if native.IS_COMPILED:
-            self._templates = request_templates(self.sender, gateway.sender_comp_id)
-            self._rules = rules_of(self.dialect.dictionary)
+            self.translator = self._templates.translator(self.sender)
 
     def set_market(self, currency: str, zone: tzinfo | None) -> None:
         """Accept only this Currency(15) from now on, and end an ExpireDate(432) in the exchange's
@@ -259,14 +257,14 @@ class ClientSession:
     def receive_frequent(
         self, frames: Frames, most: int, now_ns: int, received_ns: int
     ) -> tuple[int, bytes]:
-        """Receive at most `most` orders, replaces and cancels, and remove them from the start of
+        """Receive at most `most` frequent requests, and remove them from the start of
         `frames`. Returns their number and their packed commands, which the caller must submit."""
         fix = self.fix
         allowance = fix.allowance(received_ns)
         if allowance is None or fix.next_in <= self.store.highest_answered:
             return 0, b""
         frames.start, count, cancels, commands = native.core.fix_commands(
-            self._templates, self._rules, frames.data, frames.start, frames.stop, most, allowance
+            self.translator, frames.data, frames.start, frames.stop, most, allowance
         )
         if count:
             fix.received_allowed(count, cancels, now_ns, received_ns)

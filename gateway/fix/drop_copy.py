@@ -79,7 +79,10 @@ def _secondary_cl_ord_id(event: Event) -> str:
 def copied_message(
     event: Event, event_seq: int, transact_time: str, dialect: Dialect, notes: Notes
 ) -> Message:
-    """The copy of application_message() for an event of COPIED_KINDS."""
+    """The copy of application_message() for an event of COPIED_KINDS. Raises ValueError for
+    another one, which therefore gets no template."""
+    if event[0] not in COPIED_KINDS:
+        raise ValueError(f"an event of kind {event[0]} is not copied")
     msg_type, body = application_message(event, event_seq, transact_time, dialect, notes)
     is_marked = dialect.defines(797) and event[0] not in _WITHOUT_MARK
     mark = f"797=Y\x01{_secondary_cl_ord_id(event)}" if is_marked else ""

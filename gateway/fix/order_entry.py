@@ -55,6 +55,7 @@ from replicated_exchange.gateway.fix.application.open_requests import (
 )
 from replicated_exchange.gateway.fix.application.report_templates import Reporter, report_templates
 from replicated_exchange.gateway.fix.application.reports import application_message
+from replicated_exchange.gateway.fix.application.request_templates import RequestTemplates
 from replicated_exchange.gateway.fix.application.requests import (
     Answer,
     Outcome,
@@ -369,6 +370,7 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
         self._stalled: dict[Connection, None] = {}
         self._waiting: dict[ClientSession, None] = {}  # with unanswered commands
         self._transact_times = UtcTimestampCache()
+        self._request_templates = RequestTemplates(settings.sender_comp_id)
         self._templates: dict[tuple[str, bool], native.core.Templates] = {}
         """Of reports, by FIX version, and by whether the session has notes."""
         self._report_templates: dict[tuple[str, bool], native.core.Templates] = {}
@@ -433,8 +435,9 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
         self.settings = settings
         for comp_id, client in settings.sessions.items():
             if comp_id in stores:
+                store, receipt = stores[comp_id], self.receipts.of(comp_id)
                 self.sessions[comp_id] = self.backend.session_class(
-                    client, settings, stores[comp_id], self.counters, self.receipts.of(comp_id)
+                    client, settings, store, self.counters, receipt, self._request_templates
                 )
                 if began_ns := self._day_began_ns:
                     self.sessions[comp_id].begin_trading_day(format_utc_timestamp(began_ns))

@@ -21,10 +21,7 @@ from replicated_exchange.gateway.fix.application.dialects import DIALECTS
 from replicated_exchange.gateway.fix.application.open_requests import Notes
 from replicated_exchange.gateway.fix.application.report_templates import report_templates
 from replicated_exchange.gateway.fix.application.reports import application_message
-from replicated_exchange.gateway.fix.application.request_templates import (
-    request_templates,
-    rules_of,
-)
+from replicated_exchange.gateway.fix.application.request_templates import RequestTemplates
 from replicated_exchange.gateway.fix.application.requests import Sender, translate
 from replicated_exchange.gateway.fix.drop_copy import copied_message
 from replicated_exchange.gateway.fix.session_layer.session import (
@@ -42,13 +39,14 @@ MESSAGES_PER_CLIENT = 500
 
 def translate_mutated_requests(seed: int, count: int) -> Counter:
     chance, counted = Random(seed), Counter()
+    shared = RequestTemplates("EXCH")
     for _ in range(count // MESSAGES_PER_CLIENT):
         dialect = DIALECTS[chance.choice(sorted(DIALECTS))]
-        client = RandomClient(chance, 1, dialect.dictionary.name)
-        sender = Sender("CLIENT1", "ACC1", "", dialect, UTC, 60, 0, Notes())
-        templates, rules = request_templates(sender, "EXCH"), rules_of(dialect.dictionary)
+        client = RandomClient(chance, chance.choice((1, 2, 3, 100)), dialect.dictionary.name)
+        sender = Sender(client.comp_id, client.account, "", dialect, UTC, 60, 0, Notes())
+        translator = shared.translator(sender)
         session = FixSession(
-            Role.ACCEPTOR, "EXCH", "CLIENT1", SentMessages(), Traffic(),
+            Role.ACCEPTOR, "EXCH", client.comp_id, SentMessages(), Traffic(),
             dictionary=dialect.dictionary,
         )  # fmt: skip
         session.state = SessionState.ACTIVE
@@ -65,7 +63,7 @@ def translate_mutated_requests(seed: int, count: int) -> Counter:
             stop, _ = native.core.fix_frames(data, 0, 8_192)
             # It is safe also with bytes that fix_frames has not accepted.
             _, taken, _, command = native.core.fix_commands(
-                templates, rules, data, 0, len(data), 1, session.allowance(now_ns)
+                translator, data, 0, len(data), 1, session.allowance(now_ns)
             )
             messages = FixDecoder().feed(data[:stop] or data)
             assert bool(stop) <= len(messages), data
@@ -83,6 +81,7 @@ def translate_mutated_requests(seed: int, count: int) -> Counter:
 ODD_ITEMS = (
     0, 1, 2, 3, 5, 12, 17, 67, 80, 127, 128, 10**4, 10**9 + 7, 2**32, 2**63, 2**64 - 1, -1,
     -(2**40), "", "x", "\xe9", "\u20ac", "a\x01b", "<205>", "<305>", "1-2", "x" * 40, "x" * 3_000,
+    "1-", "-2", "1-2-3", "01-02", "1-" + "9" * 19, "1-" + "9" * 20, "1-\xb2",
     262_123_457, b"", b"O", b"U0YNname", b"O0YANN\x00", b"X" * 30, None, True, 0.5, (), (1,),
     ((1,),), {"a": 1},
 )  # fmt: skip

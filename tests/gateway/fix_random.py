@@ -19,7 +19,8 @@ ODD_VALUES = (
     "F", "G", "K", "M", "P", "R", "a", "6 G", "6  G", "R P", "USD", "EUR", "CS", "ESXXXX", "EXCH",
     "ACC1", "ACC2", "AAPL", "CLIENT1", "CLIENT2", "FIX.4.2", "FIX.4.4", "a=b", "=", "\x7f", "\xe9",
     "\x00", "a\x01b", "x\x0111=y", "x" * 16, "x" * 17, "x" * 31, "x" * 32, "x" * 64, "x" * 65,
-    "x" * 700, "x" * 1_100, "<203>", "<303>", "<262>", "207123457", "20812.3457", "20240102",
+    "x" * 700, "x" * 1_100, "<203>", "<204>", "<206>", "<303>", "<262>", "212123457", "21312.3457",
+    "20240102",
     "20240230", "20240102-09:30:60", "20240102-24:00:00", "20240102-09:60:00", "20240102-09:30:61",
     "20240229-09:30:00", "20230229-09:30:00", "21000229-09:30:00", "20240431-09:30:00",
     "20241301-09:30:00", "20240100-09:30:00", "20240102-09:30:00.", "20240102-09:30:00.1",
@@ -30,7 +31,7 @@ ODD_VALUES = (
 ORDER_TAGS = (
     1, 11, 15, 18, 21, 22, 34, 37, 38, 40, 41, 43, 44, 48, 49, 52, 54, 55, 56, 58, 59, 60, 97, 99,
     100, 110, 111, 115, 122, 126, 211, 354, 355, 432, 453, 1084, 1085, 1086, 1088, 1094, 1102, 1138,
-    47, 109, 448, 528, 2362, 2964, 7928, 8000, 8, 9, 10, 35, 9999, 10_000,
+    47, 66, 109, 448, 528, 2362, 2964, 7928, 8000, 8, 9, 10, 35, 9999, 10_000,
 )  # fmt: skip
 ODD_TAGS = ("", "0", "011", "-1", "1a", "00011", "99999999999")
 
@@ -73,11 +74,13 @@ class RandomClient:
         return self.message("A", [(98, 0), (108, 30), *version, *more], seq, now_ns)
 
     def request(self, seq, now_ns):
-        """A valid order, replace or cancel; the exchange may still reject it."""
+        """A valid order, list, replace or cancel; the exchange may still reject it."""
         chance = self.chance
         self._count += 1
         name = f"{self._count}".rjust(self._name_size, "n")
-        msg_type = chance.choices("DFG", (6, 3, 2))[0] if self._orders else "D"
+        msg_type = chance.choices("DFGE", (6, 3, 2, 1))[0] if self._orders else "D"
+        if msg_type == "E":
+            return self.message("E", self._list(name, now_ns), seq, now_ns)
         if msg_type == "D":
             body = self._order(now_ns)
             self._orders = [*self._orders[-30:], body]
@@ -96,13 +99,37 @@ class RandomClient:
         fields = [*body.items(), *self._usual(msg_type, body[55])]
         if self._sorts_tags:
             fields.sort(key=lambda field: field[0])
+        return self.message(msg_type, fields + self._parties(msg_type), seq, now_ns)
+
+    def _parties(self, msg_type):
         if 2 in self._habits and 453 in self.dictionary.names:
-            party = (448, f"desk{chance.randrange(999)}"), (447, "D"), (452, 11)
-            fields += [(453, 2), *party, (448, "FIRM"), (447, "D"), (452, 1)]
-            fields += [(528, "A")] if msg_type != "F" else []
-        elif 2 in self._habits and msg_type != "F":
-            fields += [(47, "P"), (109, "client" * (1 + self._count % 50))]
-        return self.message(msg_type, fields, seq, now_ns)
+            party = (448, f"desk{self.chance.randrange(9)}"), (447, "D"), (452, 11)
+            fields = [(453, 2), *party, (448, "FIRM"), (447, "D"), (452, 1)]
+            return fields + ([(528, "A")] if msg_type != "F" else [])
+        if 2 in self._habits and msg_type != "F":
+            return [(47, "P"), (109, "client" * (1 + self.chance.randrange(50)))]
+        return []
+
+    def _list(self, name, now_ns):
+        """A bracket, an OTO or an OCO."""
+        chance, quantity = self.chance, self._quantity()
+        entry = {54: 1, 38: quantity, 40: 2, 44: self._price()}
+        profit = {54: 2, 38: quantity, 40: 2, 44: "100.11"}
+        loss = {54: 2, 38: quantity, 40: 3, 99: chance.choice(("99.89", self._price()))}
+        if chance.random() < 0.2:
+            loss |= {59: 6, 126: self._time(now_ns + chance.randrange(10**11))}
+        contingency, orders = chance.choice((
+            (2, [entry, profit, loss]), (2, [entry, loss, profit]), (2, [entry, loss]),
+            (1, [profit, loss]),
+        ))  # fmt: skip
+        fields = [(66, name), (394, 3), (1385, contingency), (68, len(orders)), (73, len(orders))]
+        symbol = chance.choice(SYMBOLS)
+        for number, terms in enumerate(orders, 1):
+            order = {11: f"{number}.{name[-60:]}", 67: number, 55: symbol} | terms
+            self._orders = [*self._orders[-30:], order]
+            fields += [*order.items(), *self._usual("D", symbol), *self._parties("D")]
+            del order[67]
+        return fields
 
     def other(self, seq, now_ns):
         """A valid message that is no order, replace or cancel."""
@@ -123,7 +150,8 @@ class RandomClient:
         if is_order and (3 in habits or self.dictionary.name == "FIX.4.2"):
             yield 21, 1
         if 4 in habits:
-            yield 1, self.account
+            is_own = msg_type == "G" or self.chance.random() < 0.9
+            yield 1, self.account if is_own else f"ACC{self.chance.randrange(2_000)}"
         if 5 in habits:
             yield 58, f"strategy={self.chance.randrange(10**6)} of desk 4"
         if 6 in habits:
@@ -152,6 +180,7 @@ class RandomClient:
             {59: 6, 126: end},
             {59: 6, 432: "20240103"},
             {44: self._number_format.format(chance.uniform(1, 300))},  # rejected, mostly
+            {44: f"{chance.randrange(120, 900)}"},  # outside the price band
             {55: f"NO{chance.randrange(999)}"},
         ]
         if self.dictionary.name != "FIX.4.2":

@@ -148,7 +148,7 @@ def test_the_client_sends_and_reads_the_same_frames():
 
 @pytest.mark.parametrize("twins", [fix_twins, ouch_twins])
 def test_damaged_frames_of_the_leader_have_the_same_effects(tmp_path, twins, bug):
-    bug.expect(AppendageError)  # the damage of one frame is inside a memo
+    bug.expect(TypeError if twins is fix_twins else AppendageError)  # a damaged link, or memo
     counted = twins.receive_damaged_frames(tmp_path, 1, 200)
     assert 0.1 < counted["errors"] / counted["frames"] < 0.5
 

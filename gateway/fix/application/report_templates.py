@@ -10,7 +10,7 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Iterator
 from functools import partial
-from typing import Any, Final, TypeAlias
+from typing import Any, Final, NamedTuple, TypeAlias
 
 from replicated_exchange import native
 from replicated_exchange.gateway.fix.application.dialects import Dialect
@@ -27,7 +27,9 @@ from replicated_exchange.gateway.templates import (
 )
 from replicated_exchange.native.events import unpack
 from replicated_exchange.oms import events
-from replicated_exchange.oms.events import Event, EventKind
+from replicated_exchange.oms.events import Event, EventKind, RejectReason
+from replicated_exchange.oms.events.linked_orders import ListMember, ListReported, OrderActivated
+from replicated_exchange.oms.linked_orders import ORDERS_OF, Link
 from replicated_exchange.oms.price import format_price
 from replicated_exchange.oms.terms import Instruction, Terms
 from replicated_exchange.protocols.fix import format_utc_timestamp
@@ -46,21 +48,29 @@ _FIELDS: Final[dict[int, tuple[str, ...]]] = {
     EventKind.ORDER_MODIFIED: events.OrderModified._fields,
     EventKind.ORDER_TRIGGERED: events.OrderTriggered._fields,
     EventKind.ORDER_RESTATED: events.OrderRestated._fields,
+    EventKind.ORDER_ACTIVATED: OrderActivated._fields,
+    EventKind.ORDER_ADJUSTED: events.OrderAdjusted._fields,
+    EventKind.LIST_REPORTED: ListReported._fields,
     EventKind.ORDER_REJECTED: events.OrderRejected._fields,
     EventKind.CANCEL_REJECTED: events.CancelRejected._fields,
 }
 """The events that the core reports."""
-_NESTED: Final = {
+_NOTED: Final = NOTED_KINDS | {EventKind.LIST_REPORTED}
+_NESTED: Final[dict[str, tuple[str, ...]]] = {
     "terms": Terms._fields,
     "prevented": ("prevented_qty", "prevented_price", "prevented_liquidity", "prevented_by"),
-    "link": (),  # only an empty one, which precedes the memo of a cancel
+    "link": Link._fields,
+    "orders": ("member",) * max(ORDERS_OF.values()),
+    "member": ListMember._fields,
 }
+"""The fields that are arrays, with the names of their items."""
 _COPIED: Final = frozenset((
     "owner", "cl_ord_id", "orig_cl_ord_id", "order_id", "account", "symbol", "quantity", "price",
     "cum_qty", "leaves_qty", "cum_value", "order_reference_number", "last_qty", "last_price",
     "match_number", "canceled_qty", "shown_qty", "memo", "prevented_qty", "prevented_price",
     "stop_price", "trail_amount", "display_qty", "min_qty", "peg_offset", "self_trade_group",
-    "expire_time_ns", "found", "limit", "fee",
+    "expire_time_ns", "found", "limit", "fee", "list_id", "first_order_id", "msg_seq_num",
+    "failed_order",
 ))  # fmt: skip
 """The fields that a report copies or ignores."""
 
@@ -79,14 +89,23 @@ def report_templates(
     return native.core.Templates(learn, TEMPLATES_PER_VERSION)
 
 
+class _Value(NamedTuple):
+    """The content of a slot."""
+
+    name: str
+    value: Any
+
+
 def _learn(
     reporter: Reporter, dialect: Dialect, has_notes: bool, packed: bytes, variables: int
 ) -> Lesson:
     try:
         event = unpack(packed)
-        if event[0] not in _FIELDS or (has_notes and event[0] in NOTED_KINDS):
+        if event[0] not in _FIELDS or (has_notes and event[0] in _NOTED):
             return None
-        values = list(_named_values(event))
+        values = list(_named_values(_FIELDS[event[0]], event))
+        if event[0] == EventKind.LIST_REPORTED and not _is_usual_list(ListReported(*event)):
+            return None
         return _examined(values, variables) or template_of(
             partial(_report_marked, reporter, dialect, event, values, variables)
         )
@@ -94,25 +113,41 @@ def _learn(
         return None  # the report fails in its own turn (failed_reports.py)
 
 
-def _named_values(event: Event) -> Iterator[tuple[str, Any]]:
+def _named_values(names: tuple[str, ...], items: tuple[Any, ...]) -> Iterator[_Value]:
     """The name and the value in each slot. Raises ValueError for an array or bytes in the wrong
     place."""
-    for field, item in zip(_FIELDS[event[0]][: len(event)], event, strict=True):
-        if isinstance(item, tuple) is not (field in _NESTED):
-            raise ValueError(f"{field} is {item!r}")
-        names, items = (_NESTED[field], item) if field in _NESTED else ((field,), (item,))
-        for name, value in zip(names[: len(items)], items, strict=True):
-            if isinstance(value, tuple) or isinstance(value, bytes) is not (name == "memo"):
-                raise ValueError(f"{name} is {value!r}")
-            yield name, value
+    for name, item in zip(names[: len(items)], items, strict=True):
+        if isinstance(item, tuple) != (name in _NESTED) or isinstance(item, bytes) != (
+            name == "memo"
+        ):
+            raise ValueError(f"{name} is {item!r}")
+        if name in _NESTED:
+            yield from _named_values(_NESTED[name], item)
+        else:
+            yield _Value(name, item)
 
 
-def _examined(values: list[tuple[str, Any]], variables: int) -> int:
+def _is_usual_list(listed: ListReported) -> bool:
+    """The answer about an unknown list may be part of a joined one (partitions/joins.py). The core
+    calculates only with amounts that are variables or 0."""
+    for row in listed.orders:
+        order = ListMember(*row)
+        amounts = order.quantity, order.cum_qty, order.leaves_qty, order.cum_value
+        is_whole = len(row) > ListMember._fields.index("leaves_qty")
+        if not is_whole or any(type(amount) is not int or amount < 0 for amount in amounts):
+            return False
+        if bool(order.cum_qty) != bool(order.cum_value):
+            return False
+    return bool(listed.orders)
+
+
+def _examined(values: list[_Value], variables: int) -> int:
     """The variables by which the report makes a decision, as bits. Those that only some events need
     follow in a second round, when the key says which event it is."""
-    slots = {name: slot for slot, (name, _) in enumerate(values) if variables >> slot & 1}
-    names, event = slots.keys() - _COPIED, dict(values)
-    names |= {name for name in slots if name != "fee" and _is_negative(event[name])}
+    offered = {slot: each for slot, each in enumerate(values) if variables >> slot & 1}
+    present, event = {each.name for each in offered.values()}, dict(values)
+    names = present - _COPIED
+    names |= {name for name, value in offered.values() if name != "fee" and _is_negative(value)}
     if not names:
         if "found" in event:
             names |= examined_facts(event["reason"])
@@ -120,9 +155,9 @@ def _examined(values: list[tuple[str, Any]], variables: int) -> int:
             names.add("display_qty")  # the report has the ends of the range
         if event.get("instructions", 0) & Instruction.TRAIL_PERCENT:
             names.add("trail_amount")  # the report has basis points
-        if ("cum_value" in slots) is not ("cum_qty" in slots):
+        if ("cum_value" in present) is not ("cum_qty" in present):
             names |= {"cum_value", "cum_qty"}  # the core divides only one variable by another
-    return sum(1 << slots[name] for name in names if name in slots)
+    return sum(1 << slot for slot, each in offered.items() if each.name in names)
 
 
 def _is_negative(value: object) -> bool:
@@ -133,7 +168,7 @@ def _report_marked(
     reporter: Reporter,
     dialect: Dialect,
     event: Event,
-    values: list[tuple[str, Any]],
+    values: list[_Value],
     variables: int,
     trial: int,
 ) -> Iterator[Piece]:
@@ -142,32 +177,37 @@ def _report_marked(
         str(event_seq): (Form.NUMBER, _EVENT_SEQ),
         transact_time: (Form.TEXT, _TRANSACT_TIME),
     }
-    marked = dict(values)
-    for slot, (name, value) in enumerate(values):
-        if not variables >> slot & 1:
-            continue
+    marked = [each.value for each in values]
+    has_band = dict(values).get("reason") == RejectReason.PRICE_OUT_OF_BAND
+    offered = [(slot, *each) for slot, each in enumerate(values) if variables >> slot & 1]
+    for slot, name, value in offered:
         number, text = number_mark(slot, trial), text_mark(slot, trial)
         if name == "cum_value" and isinstance(value, int):  # shown only as a quotient, AvgPx(6)
-            marked[name] = number * marked["cum_qty"]
+            marked[slot] = number * marked[slot - 2]
             marks[format_price(number)] = Form.AVERAGE_PRICE, slot
         elif isinstance(value, int):
-            marked[name] = number if value > 0 else -number  # the key has the sign
+            marked[slot] = number if value > 0 else -number  # the key has the sign
             marks[str(number)] = Form.NUMBER, slot
             marks[format_price(number)] = Form.PRICE, slot
             marks[format_utc_timestamp(number)] = Form.TIMESTAMP, slot
+        elif name == "limit" and has_band:
+            marked[slot] = f"{number}-{number + 1}"
+            marks[format_price(number)] = Form.LOW_PRICE, slot
+            marks[format_price(number + 1)] = Form.HIGH_PRICE, slot
         else:
-            marked[name] = _MEMO_BEFORE_NAME + text.encode() if name == "memo" else text
+            marked[slot] = _MEMO_BEFORE_NAME + text.encode() if name == "memo" else text
             marks[text] = Form.TEXT, slot
-    message = reporter(_rebuilt(event, marked), event_seq, transact_time, dialect, Notes())
+    for slot, name, _ in offered:
+        if name == "quantity" and event[0] == EventKind.LIST_REPORTED:  # shown only as CxlQty(84)
+            marks[str(marked[slot])] = Form.CANCELED_QTY, slot
+            marked[slot] += marked[slot + 1] + marked[slot + 2]
+    message = reporter(_rebuilt(event, iter(marked)), event_seq, transact_time, dialect, Notes())
     for part in _MARK.split("".join(message)):
         yield marks.get(part) or part.encode("latin-1", "replace")
 
 
-def _rebuilt(event: Event, values: dict[str, Any]) -> Event:
+def _rebuilt(items: tuple[Any, ...], values: Iterator[Any]) -> Event:
     """An event of the same form with these values."""
     return tuple(
-        tuple(values[name] for name in _NESTED[field][: len(item)])
-        if field in _NESTED
-        else values[field]
-        for field, item in zip(_FIELDS[event[0]], event, strict=False)
+        _rebuilt(item, values) if isinstance(item, tuple) else next(values) for item in items
     )

@@ -1,15 +1,20 @@
-"""Teaches the compiled core to translate orders, replaces and cancels (gateway/templates.py).
+"""Teaches the compiled core to translate the frequent requests (gateway/templates.py).
 
 The core checks the type of each variable field (native/src/fix/fix_requests.c). The sequence of the
 tags and the values of all other fields form the key. The dictionary and `translate` judge the first
 message of each key, so the core accepts nothing that they refuse.
+
+The session and its account are variables too, so all sessions of a FIX version share the templates.
 """
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterator
+from datetime import tzinfo
 from enum import IntEnum
 from functools import cache, partial
+from itertools import pairwise
 from typing import Final, NamedTuple
 
 from replicated_exchange import native
@@ -22,6 +27,7 @@ from replicated_exchange.gateway.fix.application.requests import (
     translate,
 )
 from replicated_exchange.gateway.templates import (
+    NOT_NOW,
     Lesson,
     Piece,
     number_mark,
@@ -30,12 +36,16 @@ from replicated_exchange.gateway.templates import (
     template_of,
     text_mark,
 )
-from replicated_exchange.oms.attribution import FIX_TAGS
+from replicated_exchange.oms.attribution import FIX_TAGS, LONGEST_FIX_MEMO
 from replicated_exchange.oms.price import format_price
 from replicated_exchange.protocols.fix import DATA_FIELD_OF_LENGTH, FixMessage, parse_message
 from replicated_exchange.protocols.fix_validation import FixDictionary
 
-TEMPLATES_PER_SESSION: Final = 512
+TEMPLATES_PER_VERSION: Final = 8_192
+LESSONS_IN_A_ROW: Final = 512
+MESSAGES_PER_ROUND: Final = 17 * LESSONS_IN_A_ROW
+"""Of so many messages of one session with unknown keys, only the first LESSONS_IN_A_ROW get a
+template. So a client whose messages all differ does not displace the templates of the others."""
 
 
 class Kind(IntEnum):
@@ -53,23 +63,35 @@ class Kind(IntEnum):
 
 
 class Slot(IntEnum):
-    """Where the core keeps the value of a variable."""
+    """Where the core keeps the value of a variable. Each order of a list has its own slots from
+    CL_ORD_ID on."""
 
     NONE = 0
     MSG_SEQ_NUM = 1
     SENDING_TIME = 2
-    CL_ORD_ID = 3
-    ORIG_CL_ORD_ID = 4
-    SYMBOL = 5
-    ORDER_ID = 6
-    QUANTITY = 7
-    PRICE = 8
-    STOP_PRICE = 9
-    DISPLAY_QTY = 10
-    MIN_QTY = 11
-    OFFSET = 12
-    EXPIRE_TIME = 13
-    MEMO = 14  # the core joins all fields of this slot, as attribution_memo does
+    SESSION = 3  # the core fills this slot and the next one from the Translator
+    OWN_ACCOUNT = 4
+    LIST_ID = 5
+    CL_ORD_ID = 6
+    SYMBOL = 7
+    ACCOUNT = 8  # an Account(1) that differs from OWN_ACCOUNT
+    MEMO = 9  # the core joins all fields of this slot, as attribution_memo does
+    ORIG_CL_ORD_ID = 10
+    ORDER_ID = 11
+    QUANTITY = 12
+    PRICE = 13
+    STOP_PRICE = 14
+    DISPLAY_QTY = 15
+    MIN_QTY = 16
+    OFFSET = 17
+    EXPIRE_TIME = 18
+
+    def of_order(self, order: int) -> int:
+        """The slot for the order with this index in a list."""
+        return self if self < Slot.CL_ORD_ID else self + order * _SLOTS_OF_ORDER
+
+
+_SLOTS_OF_ORDER: Final = 16
 
 
 class Rule(NamedTuple):
@@ -80,8 +102,11 @@ class Rule(NamedTuple):
     longest: int = 0
 
 
-_LONGEST: Final = dict(REQUESTS["G"][1])
+_LONGEST: Final = dict(REQUESTS["G"][1] + REQUESTS["E"][1])
 _COPIED: Final = {
+    49: Rule(Kind.TEXT, Slot.SESSION),
+    66: Rule(Kind.TEXT, Slot.LIST_ID, _LONGEST[66]),
+    1: Rule(Kind.TEXT, Slot.ACCOUNT, _LONGEST[1]),
     34: Rule(Kind.DIGITS, Slot.MSG_SEQ_NUM),
     52: Rule(Kind.TIMESTAMP, Slot.SENDING_TIME),
     11: Rule(Kind.TEXT, Slot.CL_ORD_ID, _LONGEST[11]),
@@ -99,7 +124,7 @@ _COPIED: Final = {
 """The variables that reach the session or the command. Tags that share a slot must be equal."""
 
 _IGNORED: Final = (
-    9, 10, 12, 23, 50, 57, 58, 60, 66, 70, 79, 80, 106, 107, 116, 117, 122, 129, 140, 142, 143, 144,
+    9, 10, 12, 23, 50, 57, 58, 60, 70, 79, 80, 106, 107, 116, 117, 122, 129, 140, 142, 143, 144,
     145, 369, 376, 467, 494, 513, 524, 526, 545, 583, 586, 769, 960,
 )  # fmt: skip
 """Fields that may differ from order to order and that no translation reads: sub IDs,
@@ -128,50 +153,98 @@ def rules_of(dictionary: FixDictionary) -> bytes:
     return bytes(byte for tag in range(max(rules) + 1) for byte in rules.get(tag, Rule()))
 
 
-def request_templates(sender: Sender, comp_id: str) -> native.core.Templates:
-    """The templates for the messages of `sender` to the gateway `comp_id`."""
-    learn = partial(request_lesson, partial(_learn, sender, comp_id))
-    return native.core.Templates(learn, TEMPLATES_PER_SESSION)
+class Translator(NamedTuple):
+    """All that the core needs to translate the requests of one session."""
+
+    templates: native.core.Templates
+    rules: bytes
+    session: str
+    account: str
 
 
-def _learn(sender: Sender, comp_id: str, frame: bytes, variables: int) -> Lesson:
+class RequestTemplates:
+    """The templates for the requests to the gateway `comp_id`."""
+
+    def __init__(self, comp_id: str) -> None:
+        self._comp_id = comp_id
+        self._shared: dict[tuple[str, tzinfo, str], native.core.Templates] = {}
+
+    def translator(self, sender: Sender) -> Translator:
+        dialect, zone, currency = sender.dialect, sender.zone, sender.currency
+        key = dialect.dictionary.name, zone, currency
+        if key not in self._shared:
+            # The other fields matter only for answers and resent messages, which have no template.
+            anybody = Sender("", "", "", dialect, zone, 0, 0, Notes(), currency)
+            learn = partial(request_lesson, partial(_learn, anybody, self._comp_id, Counter()))
+            self._shared[key] = native.core.Templates(learn, TEMPLATES_PER_VERSION)
+        rules = rules_of(dialect.dictionary)
+        return Translator(self._shared[key], rules, sender.session, sender.account)
+
+
+def _learn(
+    sender: Sender, comp_id: str, asked: Counter[str], frame: bytes, variables: int
+) -> Lesson:
+    """`asked` counts the messages with unknown keys by their sessions."""
     message, dictionary = parse_message(frame), sender.dialect.dictionary
-    header = message.begin_string, message.get(49), message.get(56)
-    if header != (dictionary.begin_string, sender.session, comp_id) or message.get(43) == "Y":
+    session = message.get(49) or ""  # the core has checked it
+    asked[session] += 1
+    if (asked[session] - 1) % MESSAGES_PER_ROUND >= LESSONS_IN_A_ROW:
+        return NOT_NOW
+    if (message.begin_string, message.get(56)) != (dictionary.begin_string, comp_id):
         return None
-    if dictionary.validate(message) is not None:
+    if not session or message.get(43) == "Y" or dictionary.validate(message) is not None:
         return None
-    if _DISPLAY_LOW_QTY in message.tags and variables >> Slot.DISPLAY_QTY & 1:
-        return 1 << Slot.DISPLAY_QTY
+    if _DISPLAY_LOW_QTY in message.tags:
+        shown = sum(1 << Slot.DISPLAY_QTY.of_order(order) for order, _ in _orders_of(message))
+        if variables & shown:
+            return variables & shown
     return template_of(partial(_translate_marked, sender, message, variables))
+
+
+def _orders_of(message: FixMessage) -> Iterator[tuple[int, slice]]:
+    """The index and the fields of each order. Each further ClOrdID(11) starts the next one."""
+    starts = [place for place, tag in enumerate(message.tags) if tag == 11]
+    for order, (start, stop) in enumerate(pairwise((0, *starts[1:], len(message.tags)))):
+        yield order, slice(start, stop)
 
 
 def _translate_marked(
     sender: Sender, message: FixMessage, variables: int, trial: int
 ) -> Iterator[Piece] | None:
     """None if the message has another effect than one command."""
-    values = list(message.values)
-    slots: dict[int | str | bytes, int] = {}
-    if variables >> Slot.MEMO & 1:
-        slots[attribution_memo(message)] = Slot.MEMO
-    for position, tag in enumerate(message.tags):
-        rule = _COPIED.get(tag)
-        if rule is not None and variables >> rule.slot & 1:
-            mark, values[position] = _mark(rule, values[position], trial)
-            slots[mark] = rule.slot
-    marked, notes = FixMessage(message.tags, values, message.is_plain), Notes()
+    session, account = text_mark(Slot.SESSION, trial), text_mark(Slot.OWN_ACCOUNT, trial)
+    tags, values = message.tags, list(message.values)
+    slots: dict[int | str | bytes, int] = {session: Slot.SESSION, account: Slot.OWN_ACCOUNT}
+    for order, fields in _orders_of(message):
+        memo_slot = Slot.MEMO.of_order(order)
+        for place in range(fields.start, fields.stop):
+            tag, rule = tags[place], _COPIED.get(tags[place])
+            if rule is not None and variables >> (slot := rule.slot.of_order(order)) & 1:
+                mark, values[place] = _mark(rule.kind, slot, values[place], trial)
+                slots[mark] = slot
+            elif tag == 1:
+                values[place] = account
+            elif tag in FIX_TAGS and sender.dialect.dictionary.types.get(tag) == "STRING":
+                values[place] = text_mark(memo_slot, trial)
+        if variables >> memo_slot & 1:
+            memo = attribution_memo(FixMessage(tags[fields], values[fields], message.is_plain))
+            if len(memo) > LONGEST_FIX_MEMO:  # only with the marks, which may be longer than IDs
+                return None
+            slots[memo] = memo_slot
+    marked, notes = FixMessage(tags, values, message.is_plain), Notes()
     seq, now = number_mark(Slot.MSG_SEQ_NUM, trial), message.get(52) or ""
-    outcome = translate(marked, seq, now, sender._replace(notes=notes))
+    sender = sender._replace(session=session, account=account, notes=notes)
+    outcome = translate(marked, seq, now, sender)
     if isinstance(outcome, Answer) or len(outcome) != 1 or notes:
         return None
     return packed_pieces(outcome[0], slots)
 
 
-def _mark(rule: Rule, value: str, trial: int) -> tuple[int | str, str]:
+def _mark(kind: Kind, slot: int, value: str, trial: int) -> tuple[int | str, str]:
     """The mark for a value, as a command carries it and as the text of a field."""
-    if rule.kind in (Kind.TEXT, Kind.ORDER_ID):
-        return text_mark(rule.slot, trial), text_mark(rule.slot, trial)
-    number, sign = number_mark(rule.slot, trial), "-" if value.startswith("-") else ""
-    if rule.kind is Kind.TIMESTAMP:
+    if kind in (Kind.TEXT, Kind.ORDER_ID):
+        return text_mark(slot, trial), text_mark(slot, trial)
+    number, sign = number_mark(slot, trial), "-" if value.startswith("-") else ""
+    if kind is Kind.TIMESTAMP:
         return number, f"19700101-00:00:00.{number}"
-    return number, sign + (format_price(number) if rule.kind is Kind.PRICE else str(number))
+    return number, sign + (format_price(number) if kind is Kind.PRICE else str(number))

@@ -451,12 +451,13 @@ _TEXTS: Final = {reason: text for texts in _REJECTIONS.values() for reason, text
 
 
 def examined_facts(reason: int) -> set[str]:
-    """Which of `found` and `limit` the text of a reason does not simply copy as text or money."""
+    """Which of `found` and `limit` the text of a reason does not simply copy as text, money or a
+    price band."""
     text = _TEXTS.get(reason, "")
     if callable(text):
         return {"found", "limit"}
     fields = string.Formatter().parse(text)
-    return {name for _, name, form, _ in fields if name and form not in ("", "money")}
+    return {name for _, name, form, _ in fields if name and form not in ("", "money", "band")}
 
 
 def reject_text(reason: int, facts: Facts) -> str:

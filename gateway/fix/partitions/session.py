@@ -153,7 +153,7 @@ class PartitionedSession(ClientSession):
             if not (leg.ids.is_read or leg.is_down):
                 return 0, []
         frames.start, count, cancels, routed = native.core.fix_routed_commands(
-            self._templates, self._rules, frames.data, frames.start, frames.stop, placement, rooms,
+            self.translator, frames.data, frames.start, frames.stop, placement, rooms,
             self._id_sets, allowance,
         )  # fmt: skip
         if count:

@@ -10,7 +10,7 @@
 #include "ouch/ouch.h"
 
 /* The values of an event fill the slots from 0 on. report_templates.py names the others. */
-enum { CUM_QTY = 11, EVENT_SEQ = SLOTS_OF_MESSAGE - 2, TRANSACT_TIME = SLOTS_OF_MESSAGE - 1 };
+enum { EVENT_SEQ = SLOTS_OF_MESSAGE - 2, TRANSACT_TIME = SLOTS_OF_MESSAGE - 1 };
 
 /* What stands for a variable in a key. Each is the start of a msgpack value that no key has. */
 enum { A_NUMBER = 0xcf, A_REBATE = 0xca, A_STR = 0xc7, A_MEMO_WITH_NAME = 0xc8, A_MEMO = 0xc9 };
@@ -36,8 +36,8 @@ static void read_value(Reader *reader, Message *message, size_t slot)
     const uint8_t *start = reader->at;
     if (*start < 0x80 || (*start >= 0xcc && *start <= 0xcf)) {
         uint64_t number = *start < 0x80 ? *reader->at++ : read_unsigned(reader);
-        if (number > 0)
-            set_variable(message, slot, NO_TEXT, number);
+        message->values[slot] = (Value){NO_TEXT, number};
+        message->variables |= (uint64_t)(number > 0) << slot;
         add_byte_to_key(message, number > 0 ? A_NUMBER : 0);
         return;
     }
@@ -127,6 +127,41 @@ static bool take_apart(Message *message)
 
 /* --- messages --------------------------------------------------------------------------------- */
 
+/* One end of a price band (texts._band). Returns NULL if the text is not `low-high`. */
+static uint8_t *write_end_of_band(uint8_t *at, Text band, bool is_high)
+{
+    enum { MOST_DIGITS = 19 };
+    const uint8_t *dash = band.size ? memchr(band.at, '-', band.size) : NULL;
+    uint64_t low, high;
+    if (dash == NULL || !parse_digits(text_between(band.at, dash), MOST_DIGITS, &low) ||
+        !parse_digits(text_between(dash + 1, band.at + band.size), MOST_DIGITS, &high))
+        return NULL;
+    return write_price(at, is_high ? high : low);
+}
+
+/* A value that follows from several slots, or from a part of one (gateway.templates.Form). Returns
+ * NULL if there is none. */
+static uint8_t *write_derived(uint8_t *at, const Step *step, const Message *message)
+{
+    const Value *value = &message->values[step->slot];
+    uint64_t rest;
+    switch (step->form) {
+    case AS_AVERAGE_PRICE:
+        if (step->slot < 2 || !has_variable(message, step->slot - 2) || value[-2].number == 0)
+            return NULL;
+        return write_average_price(at, value->number, value[-2].number);
+    case AS_CANCELED_QTY:
+        if (step->slot + 2 >= EVENT_SEQ ||
+            __builtin_sub_overflow(value->number, value[1].number, &rest) ||
+            __builtin_sub_overflow(rest, value[2].number, &rest))
+            return NULL;
+        return write_number(at, rest);
+    case AS_LOW_PRICE: return write_end_of_band(at, value->text, false);
+    case AS_HIGH_PRICE: return write_end_of_band(at, value->text, true);
+    default: return NULL;
+    }
+}
+
 /* MsgType, and the fields behind the header. Returns NULL if they do not fit before `end`. */
 static uint8_t *write_body(uint8_t *at, const uint8_t *end, const Template *template,
                            const Message *message)
@@ -151,10 +186,10 @@ static uint8_t *write_body(uint8_t *at, const uint8_t *end, const Template *temp
         case AS_NUMBER: at = write_number(at, value->number); break;
         case AS_PRICE: at = write_price(at, value->number); break;
         case AS_TIMESTAMP: at = write_timestamp(at, value->number); break;
-        case AS_AVERAGE_PRICE:
-            if (!has_variable(message, CUM_QTY) || message->values[CUM_QTY].number == 0)
+        case AS_NOTHING: break;
+        default:
+            if ((at = write_derived(at, step, message)) == NULL)
                 return NULL;
-            at = write_average_price(at, value->number, message->values[CUM_QTY].number);
         }
     }
     return at;

@@ -1,4 +1,4 @@
-/* FIX orders, replaces and cancels become commands.
+/* FIX orders, lists, replaces and cancels become commands.
  *
  * This file takes a message apart and checks its variables. Everything else in it is part of its
  * key (gateway/templates.h), which Python has validated and translated. The rules for the fields
@@ -22,7 +22,9 @@ enum {
 };
 
 /* request_templates.Slot */
-enum { NO_SLOT = 0, MSG_SEQ_NUM = 1, SENDING_TIME = 2, CL_ORD_ID = 3, SYMBOL = 5, MEMO = 14 };
+enum { NO_SLOT, MSG_SEQ_NUM, SENDING_TIME, SESSION, OWN_ACCOUNT, LIST_ID };
+enum { CL_ORD_ID = LIST_ID + 1, SYMBOL, ACCOUNT, MEMO };
+enum { SLOTS_OF_ORDER = 16, ORDERS_MAX = 3 };
 
 /* oms.attribution */
 enum { FIX_MEMO = 'F', LONGEST_FIX_MEMO = 1024 };
@@ -35,10 +37,8 @@ typedef struct {
     uint8_t longest; /* of a text; 0: any */
 } Rule;
 
-typedef struct {
-    const Rule *of_tag;
-    size_t count;
-} Rules;
+/* The room for the memo of each order of a message. */
+typedef uint8_t Memos[ORDERS_MAX][LONGEST_FIX_MEMO];
 
 /* oms.commands.partitions */
 enum { PARTITIONS_MAX = 8 };
@@ -56,7 +56,7 @@ typedef struct {
     Route of_partition[PARTITIONS_MAX];
 } Routes;
 
-typedef enum { FOR_PYTHON, IS_CONSTANT, IS_VARIABLE } Verdict;
+typedef enum { FOR_PYTHON, IS_CONSTANT, IS_VARIABLE, IS_OWN_ACCOUNT } Verdict;
 
 /* --- fields ----------------------------------------------------------------------------------- */
 
@@ -102,48 +102,61 @@ static const uint8_t *split_field(const uint8_t *at, size_t *tag, Text *value)
 }
 
 /* requests.attribution_memo: append a whole field to the memo, which is made in `room`. */
-static bool add_to_memo(Message *message, uint8_t *room, Text field)
+static bool add_to_memo(Message *message, size_t slot, uint8_t *room, Text field)
 {
-    size_t size = has_variable(message, MEMO) ? message->values[MEMO].text.size : 1;
+    size_t size = has_variable(message, slot) ? message->values[slot].text.size : 1;
     if (size + field.size > LONGEST_FIX_MEMO)
         return false;
     room[0] = FIX_MEMO;
     const uint8_t *end = store_bytes(room + size, field.at, field.size);
-    set_variable(message, MEMO, text_between(room, end), 0);
+    set_variable(message, slot, text_between(room, end), 0);
     return true;
 }
 
-/* The key gets a constant field whole, and of a variable one the tag and the sign. Tags that share
- * a slot must have the same value. */
-static bool take_apart(Message *message, Rules rules, uint8_t *memo)
+static Rule rule_of(const Translator *translator, size_t tag)
+{
+    bool is_listed = tag < translator->rules.size / sizeof(Rule);
+    return is_listed ? ((const Rule *)translator->rules.at)[tag] : (Rule){CONSTANT, NO_SLOT, 0};
+}
+
+/* The key gets a constant field whole. Of a variable one it gets the tag, and whether the value is
+ * below 0 or is the session's own account. Tags that share a slot must have the same value, which
+ * also checks SenderCompID. Each further ClOrdID starts the slots of the next order of a list. */
+static bool take_apart(Message *message, const Translator *translator, Memos memos)
 {
     const uint8_t *at = message->bytes.at, *end = at + message->bytes.size, *next;
-    uint64_t seen = 0;
-    for (; at < end; at = next) {
+    set_variable(message, SESSION, translator->session, 0);
+    set_variable(message, OWN_ACCOUNT, translator->account, 0);
+    uint64_t seen = message->variables;
+    for (size_t order = 0; at < end; at = next) {
         size_t tag;
         Value value = {0};
         if ((next = split_field(at, &tag, &value.text)) == NULL)
             return false;
-        Rule rule = tag < rules.count ? rules.of_tag[tag] : (Rule){CONSTANT, NO_SLOT, 0};
+        Rule rule = rule_of(translator, tag);
         Verdict verdict = judge(rule, value.text, &value.number);
-        if (verdict == FOR_PYTHON || rule.slot >= SLOTS_OF_MESSAGE)
+        if (rule.slot == ACCOUNT && texts_equal(value.text, translator->account))
+            verdict = verdict == IS_VARIABLE ? IS_OWN_ACCOUNT : verdict;
+        order += rule.slot == CL_ORD_ID && has_variable(message, CL_ORD_ID);
+        size_t slot = rule.slot + (rule.slot < CL_ORD_ID ? 0 : order * SLOTS_OF_ORDER);
+        if (verdict == FOR_PYTHON || order == ORDERS_MAX || slot >= SLOTS_OF_MESSAGE)
             return false;
         if (rule.slot == MEMO) {
-            if (!add_to_memo(message, memo, text_between(at, next)))
+            if (!add_to_memo(message, slot, memos[order], text_between(at, next)))
                 return false;
-        } else if (rule.slot != NO_SLOT) {
-            uint64_t bit = (uint64_t)1 << rule.slot;
-            if ((seen & bit) && !texts_equal(message->values[rule.slot].text, value.text))
+        } else if (slot != NO_SLOT) {
+            uint64_t bit = (uint64_t)1 << slot;
+            if ((seen & bit) && !texts_equal(message->values[slot].text, value.text))
                 return false;
             seen |= bit;
-            message->values[rule.slot] = value;
+            message->values[slot] = value;
             message->variables |= verdict == IS_VARIABLE ? bit : 0;
         }
         if (verdict == IS_CONSTANT) {
             add_to_key(message, text_between(at, next));
         } else {
-            bool is_negative = value.text.at[0] == '-' && rule.kind != TEXT;
-            add_byte_to_key(message, (uint8_t)(0x80 | is_negative << 6 | tag >> 8));
+            bool flag = rule.kind == TEXT ? verdict == IS_OWN_ACCOUNT : value.text.at[0] == '-';
+            add_byte_to_key(message, (uint8_t)(0x80 | flag << 6 | tag >> 8));
             add_byte_to_key(message, (uint8_t)tag);
         }
     }
@@ -160,8 +173,8 @@ static Py_ssize_t *left_for(Text frame, Allowance *allowance)
         fields += *at == SOH;
     at += strlen("35=");
     return at[1] != SOH                   ? NULL
-           : at[0] == 'D' || at[0] == 'G' ? &allowance->orders
            : at[0] == 'F'                 ? &allowance->cancels
+           : at[0] >= 'D' && at[0] <= 'G' ? &allowance->orders
                                           : NULL;
 }
 
@@ -176,10 +189,12 @@ static bool is_expected(const Message *message, const Allowance *allowance)
 }
 
 /* Count a message for the partition of its symbol, and return where its command goes. NULL if the
- * symbol is unknown, the partition has no room, or another one may have the ClOrdID. */
+ * symbol is unknown, the partition has no room, another one may have the ClOrdID, or it is a list.
+ */
 static Output *route_of(Routes *routes, const Message *message)
 {
-    if (!has_variable(message, SYMBOL) || !has_variable(message, CL_ORD_ID))
+    if (!has_variable(message, SYMBOL) || !has_variable(message, CL_ORD_ID) ||
+        has_variable(message, CL_ORD_ID + SLOTS_OF_ORDER))
         return NULL;
     Text text = message->values[SYMBOL].text;
     PyObject *symbol = PyUnicode_FromStringAndSize((const char *)text.at, (Py_ssize_t)text.size);
@@ -200,21 +215,20 @@ static Output *route_of(Routes *routes, const Message *message)
 }
 
 /* The commands go to `routes` if there are any, and otherwise to `commands`. */
-static Py_ssize_t translate(Templates *templates, Text table, Text *data, Py_ssize_t most,
+static Py_ssize_t translate(const Translator *translator, Text *data, Py_ssize_t most,
                             Allowance *allowance, Output *commands, Routes *routes)
 {
-    Rules rules = {(const Rule *)table.at, table.size / sizeof(Rule)};
     Message message;
-    uint8_t memo[LONGEST_FIX_MEMO];
+    Memos memos;
     Py_ssize_t count = 0;
     for (; count < most; count++, allowance->next_in++) {
         Text frame = {data->at, frame_size(*data)};
         Py_ssize_t *left = frame.size ? left_for(frame, allowance) : NULL;
         begin_message(&message, frame);
-        if (left == NULL || *left <= 0 || !take_apart(&message, rules, memo) ||
+        if (left == NULL || *left <= 0 || !take_apart(&message, translator, memos) ||
             !is_expected(&message, allowance))
             break;
-        const Template *template = find_template(templates, &message);
+        const Template *template = find_template(translator->templates, &message);
         if (template == NULL || (routes && (commands = route_of(routes, &message)) == NULL))
             break;
         write_command(commands, template, &message);
@@ -224,27 +238,50 @@ static Py_ssize_t translate(Templates *templates, Text table, Text *data, Py_ssi
     return count;
 }
 
-Py_ssize_t translate_fix(Templates *templates, Text table, Text *data, Py_ssize_t most,
+Py_ssize_t translate_fix(const Translator *translator, Text *data, Py_ssize_t most,
                          Allowance *allowance, Output *commands)
 {
-    return translate(templates, table, data, most, allowance, commands, NULL);
+    return translate(translator, data, most, allowance, commands, NULL);
+}
+
+static bool read_name(PyObject *str, Text *name)
+{
+    Py_ssize_t size = 0;
+    const char *text = PyUnicode_AsUTF8AndSize(str, &size);
+    *name = (Text){(const uint8_t *)text, (size_t)size};
+    return text != NULL;
+}
+
+int fix_translator(PyObject *object, void *result)
+{
+    enum { TEMPLATES, RULES, SESSION_NAME, ACCOUNT_NAME, FIELDS };
+    Translator *translator = result;
+    if (!PyTuple_Check(object) || PyTuple_GET_SIZE(object) != FIELDS ||
+        !Py_IS_TYPE(PyTuple_GET_ITEM(object, TEMPLATES), &TemplatesType) ||
+        !PyBytes_Check(PyTuple_GET_ITEM(object, RULES))) {
+        PyErr_Format(PyExc_TypeError, "a Translator is needed, not %R", object);
+        return false;
+    }
+    translator->templates = (Templates *)PyTuple_GET_ITEM(object, TEMPLATES);
+    translator->rules = text_of_bytes(PyTuple_GET_ITEM(object, RULES));
+    return read_name(PyTuple_GET_ITEM(object, SESSION_NAME), &translator->session) &&
+           read_name(PyTuple_GET_ITEM(object, ACCOUNT_NAME), &translator->account);
 }
 
 PyObject *fix_commands(PyObject *Py_UNUSED(module), PyObject *args)
 {
-    Templates *templates;
-    PyObject *table, *data;
+    Translator translator;
+    PyObject *data;
     Py_ssize_t start, stop, most;
     Allowance allowance;
-    if (!PyArg_ParseTuple(args, "O!SSnnn(KLLnn)", &TemplatesType, &templates, &table, &data, &start,
-                          &stop, &most, &allowance.next_in, &allowance.earliest_ns,
-                          &allowance.latest_ns, &allowance.orders, &allowance.cancels))
+    if (!PyArg_ParseTuple(args, "O&Snnn(KLLnn)", fix_translator, &translator, &data, &start, &stop,
+                          &most, &allowance.next_in, &allowance.earliest_ns, &allowance.latest_ns,
+                          &allowance.orders, &allowance.cancels))
         return NULL;
     Text all = slice_of(data, start, stop), rest = all;
     Output commands = {.expected = all.size / 2};
     Py_ssize_t cancels_before = allowance.cancels;
-    Py_ssize_t count =
-        translate_fix(templates, text_of_bytes(table), &rest, most, &allowance, &commands);
+    Py_ssize_t count = translate_fix(&translator, &rest, most, &allowance, &commands);
     if (PyErr_Occurred()) {
         Py_XDECREF(commands.bytes);
         return NULL;
@@ -255,15 +292,15 @@ PyObject *fix_commands(PyObject *Py_UNUSED(module), PyObject *args)
 
 PyObject *fix_routed_commands(PyObject *Py_UNUSED(module), PyObject *args)
 {
-    Templates *templates;
-    PyObject *table, *data, *rooms;
+    Translator translator;
+    PyObject *data, *rooms;
     Py_ssize_t start, stop;
     Allowance allowance;
     Routes routes = {0};
-    if (!PyArg_ParseTuple(args, "O!SSnnO!O!O(KLLnn)", &TemplatesType, &templates, &table, &data,
-                          &start, &stop, &PyDict_Type, &routes.placement, &PyList_Type, &rooms,
-                          &routes.ids, &allowance.next_in, &allowance.earliest_ns,
-                          &allowance.latest_ns, &allowance.orders, &allowance.cancels))
+    if (!PyArg_ParseTuple(args, "O&SnnO!O!O(KLLnn)", fix_translator, &translator, &data, &start,
+                          &stop, &PyDict_Type, &routes.placement, &PyList_Type, &rooms, &routes.ids,
+                          &allowance.next_in, &allowance.earliest_ns, &allowance.latest_ns,
+                          &allowance.orders, &allowance.cancels))
         return NULL;
     Text all = slice_of(data, start, stop), rest = all;
     Py_ssize_t partitions = Py_MIN(PyList_GET_SIZE(rooms), PARTITIONS_MAX);
@@ -274,8 +311,7 @@ PyObject *fix_routed_commands(PyObject *Py_UNUSED(module), PyObject *args)
             return NULL;
     }
     Py_ssize_t cancels_before = allowance.cancels;
-    Py_ssize_t count = translate(templates, text_of_bytes(table), &rest, PY_SSIZE_T_MAX, &allowance,
-                                 NULL, &routes);
+    Py_ssize_t count = translate(&translator, &rest, PY_SSIZE_T_MAX, &allowance, NULL, &routes);
     PyObject *made = PyErr_Occurred() ? NULL : PyList_New(partitions);
     for (Py_ssize_t each = 0; each < partitions; each++) {
         Route *route = &routes.of_partition[each];

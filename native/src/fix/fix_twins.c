@@ -57,8 +57,10 @@ static Ref receive_all(Ref session, Ref fix, Text frames, Py_ssize_t count, wide
 {
     Ref orders = GET(fix, _limit), cancels = GET(fix, _cancel_limit);
     wide tolerance_ns = GET_INT(fix, _tolerance_ns), per_s = GET_INT(orders, per_s);
-    Templates *templates = instance_of(GET(session, _templates), &TemplatesType);
-    if (templates == NULL || per_s > NS_PER_SECOND) /* its bucket may exceed 64 bits */
+    Ref given = GET(session, translator);
+    Translator translator;
+    fix.call->failed = fix.call->failed || !fix_translator(given.object, &translator);
+    if (fix.call->failed || per_s > NS_PER_SECOND) /* its bucket may exceed 64 bits */
         return none(fix);
     Allowance allowance = {(uint64_t)GET_INT(fix, next_in), (int64_t)(now_ns - tolerance_ns),
                            (int64_t)(now_ns + tolerance_ns), count, count};
@@ -68,9 +70,8 @@ static Ref receive_all(Ref session, Ref fix, Text frames, Py_ssize_t count, wide
     }
     Allowance left = allowance;
     Output output = {.expected = frames.size / 2};
-    Text rules = text_of(GET(session, _rules));
-    bool is_whole = !fix.call->failed &&
-                    translate_fix(templates, rules, &frames, count, &left, &output) == count;
+    bool is_whole =
+        !fix.call->failed && translate_fix(&translator, &frames, count, &left, &output) == count;
     Ref commands = hold_output(fix, &output);
     if (!is_whole)
         return none(fix);

@@ -27,6 +27,12 @@ typedef struct {
     Py_ssize_t orders, cancels;
 } Allowance;
 
+/* gateway.fix.application.request_templates.Translator; its values are borrowed. */
+typedef struct {
+    Templates *templates;
+    Text rules, session, account;
+} Translator;
+
 /* The state of a session (ClientSession.report_frequent), and what has been made for it. */
 typedef struct {
     Text begin, comp_ids, sending_time;
@@ -44,7 +50,7 @@ typedef struct {
 } Answers;
 
 /* Both remove at most `most` requests from the start of `data`, and return their number. */
-Py_ssize_t translate_fix(Templates *templates, Text rules, Text *data, Py_ssize_t most,
+Py_ssize_t translate_fix(const Translator *translator, Text *data, Py_ssize_t most,
                          Allowance *allowance, Output *commands);
 Py_ssize_t translate_ouch(Templates *templates, Text *data, Py_ssize_t most, size_t longest,
                           uint64_t days_before, Output *commands);
@@ -95,6 +101,8 @@ static inline bool is_digit(uint8_t byte)
     return byte >= '0' && byte <= '9';
 }
 
-/* For "O&" of PyArg_ParseTuple: events that came in a frame, and a str of ASCII as a Text. */
+/* For "O&" of PyArg_ParseTuple: events that came in a frame, a str of ASCII as a Text, and a
+ * Translator. */
 int numbered_events(PyObject *object, void *events);
 int ascii_text(PyObject *object, void *text);
+int fix_translator(PyObject *object, void *translator);

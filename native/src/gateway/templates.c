@@ -75,16 +75,18 @@ static Template *template_that_fixes(PyObject *slots, const Message *message)
     return template;
 }
 
-static Template *learn(const Templates *self, const Message *message)
+/* Returns whether the answer is to be kept. */
+static bool learn(const Templates *self, const Message *message, Template **template)
 {
     PyObject *answer = PyObject_CallFunction(self->learn, "y#K", message->bytes.at,
                                              (Py_ssize_t)message->bytes.size,
                                              (unsigned long long)message->variables);
-    Template *template = answer == NULL || answer == Py_None ? NULL
-                         : PyList_Check(answer)              ? template_of_steps(answer, message)
-                                                             : template_that_fixes(answer, message);
+    bool is_given = answer != NULL && answer != Py_False;
+    *template = !is_given || answer == Py_None ? NULL
+                : PyList_Check(answer)         ? template_of_steps(answer, message)
+                                               : template_that_fixes(answer, message);
     Py_XDECREF(answer);
-    return template;
+    return is_given && !PyErr_Occurred();
 }
 
 /* --- finding ---------------------------------------------------------------------------------- */
@@ -98,10 +100,8 @@ static const Template *template_of_key(Templates *self, const Message *message)
     uint32_t entry = names_find(&self->keys, key, hash);
     if (entry != NO_ENTRY)
         return self->all[*target_of(&self->keys, entry)];
-    if (!has_room(self))
-        return NULL;
-    Template *template = learn(self, message);
-    if (PyErr_Occurred())
+    Template *template;
+    if (!has_room(self) || !learn(self, message, &template))
         return NULL;
     size_t place = self->keys.count;
     RESERVE(self->all, self->all_room, place + 1);
@@ -147,9 +147,8 @@ void write_command(Output *output, const Template *template, const Message *mess
     for (const Step *step = template->steps; step < template->steps + template->step_count;
          step++) {
         const Value *value = &message->values[step->slot];
-        /* No text is longer than its message. */
-        uint8_t *at =
-            begin_output(output, step->constant.size + LONGEST_HEAD + message->bytes.size);
+        size_t text_size = step->form == AS_NOTHING ? 0 : value->text.size;
+        uint8_t *at = begin_output(output, step->constant.size + LONGEST_HEAD + text_size);
         at = store_bytes(at, step->constant.at, step->constant.size);
         switch (step->form) {
         case AS_PACKED_NUMBER: at = write_unsigned(at, value->number); break;

@@ -38,6 +38,9 @@ enum {
     AS_PRICE = 'p',
     AS_AVERAGE_PRICE = 'a',
     AS_TIMESTAMP = 'm',
+    AS_CANCELED_QTY = 'c',
+    AS_LOW_PRICE = 'l',
+    AS_HIGH_PRICE = 'h',
 };
 
 /* So many bytes can be read from the start of any constant. */

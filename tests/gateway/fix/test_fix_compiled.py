@@ -4,23 +4,27 @@ runs in the core. `make fuzz` is the long form of these tests."""
 from __future__ import annotations
 
 from contextlib import suppress
+from datetime import UTC
 from random import Random
+from uuid import UUID
 
 import pytest
 from fix_damage import report_damaged_events, translate_mutated_requests
 from fix_random import RandomClient, damaged, frame
-from fix_twins import RandomRun, Twins
+from fix_twins import OUCH_USER, RandomRun, Twins
 from support.fake_cluster import START_NS, as_the_client_has_them
 from support.seeds import seeds
 
 from replicated_exchange import native
+from replicated_exchange.cluster.codec import unpack
 from replicated_exchange.gateway.fix.application import request_templates, requests
 from replicated_exchange.gateway.fix.application.dialects import DIALECTS
 from replicated_exchange.gateway.fix.application.open_requests import Notes
 from replicated_exchange.gateway.fix.application.report_templates import report_templates
 from replicated_exchange.gateway.fix.application.reports import application_message
-from replicated_exchange.gateway.fix.application.request_templates import TEMPLATES_PER_SESSION
 from replicated_exchange.gateway.fix.session_layer.store import SessionStore, StoreError
+from replicated_exchange.oms.commands import CommandKind
+from replicated_exchange.oms.events import EventKind, RejectReason
 from replicated_exchange.oms.price import format_price
 from replicated_exchange.protocols.fix import FixEncoder, format_utc_timestamp
 from replicated_exchange.protocols.fix_dictionary import VERSIONS
@@ -80,8 +84,8 @@ def order(client, seq, *more):
     return frame(client.message("D", [*fields, (60, "20240102-09:30:00")], seq, START_NS))
 
 
-def logged_on(tmp_path, version="FIX.4.4"):
-    twins = Twins(tmp_path, {"max_pending_per_session": 20_000, "max_message_bytes": 512})
+def logged_on(tmp_path, version="FIX.4.4", longest=512):
+    twins = Twins(tmp_path, {"max_pending_per_session": 20_000, "max_message_bytes": longest})
     client = RandomClient(Random(1), 1, version)
     twins.connect("CLIENT1")
     twins.send("CLIENT1", [frame(client.logon(1, START_NS))])
@@ -153,16 +157,123 @@ def test_a_batch_larger_than_one_write_continues_from_the_store(tmp_path):
     assert twins.finish()["compiled_in"] == 2_500
 
 
-def test_a_client_whose_messages_all_differ_fills_no_memory():
-    asked = []
-    templates = native.core.Templates(lambda data, _: asked.append(data), TEMPLATES_PER_SESSION)
-    client, count = RandomClient(Random(1), 1, "FIX.4.4"), 20 * TEMPLATES_PER_SESSION
+def test_messages_that_all_differ_fill_no_memory():
+    asked, capacity = [], 512
+    templates = native.core.Templates(lambda data, _: asked.append(data), capacity)
+    client, count = RandomClient(Random(1), 1, "FIX.4.4"), 20 * capacity
     rules = bytes(3 * 34) + b"n\x01\x00" + bytes(3 * 17) + b"m\x02\x00"  # all else is constant
+    translator = templates, rules, "CLIENT1", "ACC1"
     for seq in range(1, count):
         data = order(client, seq)
-        native.core.fix_commands(templates, rules, data, 0, len(data), 1, (seq, 0, 2**62, 1, 1))
-        assert len(templates) <= TEMPLATES_PER_SESSION
-    assert len(asked) == 2 * TEMPLATES_PER_SESSION, "it learns again, but not for each message"
+        native.core.fix_commands(translator, data, 0, len(data), 1, (seq, 0, 2**62, 1, 1))
+        assert len(templates) <= capacity
+    assert len(asked) == 2 * capacity, "it learns again, but not for each message"
+
+
+def translated(shared, client, data):
+    """The command that the core makes of a message with the number 2; None if it makes none."""
+    dialect = DIALECTS[client.dictionary.name]
+    sender = requests.Sender(client.comp_id, client.account, "", dialect, UTC, 60, 0, Notes())
+    *_, command = native.core.fix_commands(
+        shared.translator(sender), data, 0, len(data), 1, (2, 0, 2**62, 1, 1)
+    )
+    return unpack(command) if command else None
+
+
+@pytest.fixture
+def lessons(monkeypatch):
+    """The requests for which Python makes a template."""
+    made, template_of = [], request_templates.template_of
+    monkeypatch.setattr(
+        request_templates, "template_of", lambda how: made.append(how) or template_of(how)
+    )
+    return made
+
+
+def test_sessions_accounts_symbols_parties_and_texts_share_one_template(lessons):
+    shared = request_templates.RequestTemplates("EXCH")
+    for number in range(1, 100):
+        client = RandomClient(Random(1), number, "FIX.4.4")
+        name, account, symbol = str(UUID(int=number)), f"OTHER{number}", f"S{number}"
+        fields = [(11, name), (1, account), (453, 1), (448, "p" * number), (447, "D"), (452, 3)]
+        fields += [(55, symbol), (54, 1), (38, number), (40, 3), (99, number), (59, 6)]
+        fields += [(126, format_utc_timestamp(START_NS + number * 10**9)), (58, "t" * number)]
+        data = frame(client.message("D", [*fields, (60, "20240102-09:30:00")], 2, START_NS))
+        assert translated(shared, client, data)[1:6] == (client.comp_id, 2, account, name, symbol)
+    assert len(lessons) == 1
+
+
+def test_an_order_without_an_account_gets_that_of_its_own_session(lessons):
+    shared = request_templates.RequestTemplates("EXCH")
+    for client in (RandomClient(Random(1), number, "FIX.4.4") for number in (1, 2)):
+        command = translated(shared, client, order(client, 2))
+        assert command[1:4] == (client.comp_id, 2, client.account)
+    assert len(lessons) == 1
+
+
+def test_a_shared_template_takes_no_message_with_the_name_of_another_session():
+    shared = request_templates.RequestTemplates("EXCH")
+    one, other = (RandomClient(Random(1), number, "FIX.4.4") for number in (1, 2))
+    assert translated(shared, one, order(one, 2))
+    assert translated(shared, other, order(one, 2)) is None
+    assert translated(shared, other, order(other, 2))
+
+
+def test_a_client_whose_messages_all_differ_leaves_room_for_the_others(monkeypatch):
+    monkeypatch.setattr(request_templates, "TEMPLATES_PER_VERSION", 8)
+    monkeypatch.setattr(request_templates, "LESSONS_IN_A_ROW", 4)
+    monkeypatch.setattr(request_templates, "MESSAGES_PER_ROUND", 20)
+    shared = request_templates.RequestTemplates("EXCH")
+    odd, honest = (RandomClient(Random(1), number, "FIX.4.4") for number in (1, 2))
+    taken = [translated(shared, odd, order(odd, 2, (7928, group))) for group in range(1, 22)]
+    assert [place for place, command in enumerate(taken) if command] == [0, 1, 2, 3, 20]
+    assert translated(shared, honest, order(honest, 2))
+    assert translated(shared, odd, order(odd, 2, (7928, 1))), "its known keys stay in the core"
+
+
+def test_a_cancel_keeps_parties_that_only_their_marks_make_too_long(tmp_path):
+    twins, client = logged_on(tmp_path, longest=8_192)
+    parties = [(453, 70), *[(448, "a"), (452, 1)] * 70]
+    fields = [(11, "c"), (41, "a"), (55, "AAPL"), (54, 1), (60, "20240102-09:30:00"), *parties]
+    twins.send("CLIENT1", [frame(client.message("F", fields, 2, START_NS))])
+    twins.run()
+    assert twins.core.cluster.commands[-1][-1].count(b"448=a") == 70
+    twins.finish()
+
+
+@pytest.mark.parametrize("version", sorted(VERSIONS))
+def test_a_bracket_stays_in_the_core_from_its_entry_to_its_end(tmp_path, version):
+    twins, client = logged_on(tmp_path, version)
+    fields = [(66, "L"), (394, 3), (1385, 2), (68, 3), (73, 3)]
+    fields += [(11, "entry"), (67, 1), (55, "AAPL"), (54, 1), (38, 100), (40, 2), (44, 100)]
+    fields += [(11, "profit"), (67, 2), (55, "AAPL"), (54, 2), (38, 100), (40, 2), (44, 101)]
+    fields += [(11, "loss"), (67, 3), (55, "AAPL"), (54, 2), (38, 100), (40, 3), (99, 99)]
+    twins.send("CLIENT1", [frame(client.message("E", fields, 2, START_NS))])
+    twins.run()
+    twins.apply((int(CommandKind.OPEN_SESSION), OUCH_USER, "fix-2", False, False))
+    for seq, (side, quantity, price) in enumerate([(2, 100, 100), (1, 130, 99), (2, 30, 99)], 1):
+        names = OUCH_USER, seq, "ACC4", f"o{seq}", "AAPL"
+        twins.apply((int(CommandKind.ENTER_ORDER), *names, side, 2, 0, quantity, price * 10_000))
+    twins.run()
+    kinds = [event[0] for event in twins.core.cluster.events if event[1] == "CLIENT1"]
+    assert {EventKind.ORDER_ACTIVATED, EventKind.ORDER_TRIGGERED} <= set(kinds)
+    assert kinds.count(EventKind.LIST_REPORTED) == 2
+    counters = twins.core.gateways[0].counters
+    assert (counters.compiled_in, counters.compiled_out) == (1, len(kinds) - 1)  # no SessionOpened
+    twins.finish()
+
+
+def test_the_price_bands_of_all_instruments_share_one_template():
+    dialect, encoder = DIALECTS["FIX.4.4"], FixEncoder("FIX.4.4", "EXCH", "CLIENT1")
+    templates = report_templates(application_message, dialect, has_notes=False)
+    for low in range(1, 100):
+        event = (int(EventKind.ORDER_REJECTED), "CLIENT1", "a", 0, "ACC1", f"S{low}", 1, 2, 0, 9, 9)
+        event += (0, 0, 0, 8, 0, int(RejectReason.PRICE_OUT_OF_BAND), 9, f"{low}-{low * 10_000}")
+        packed = as_the_client_has_them([(1, event)])
+        *_, found = native.core.fix_reports(templates, packed, 0, 0, 0, encoder.header, 0, 7, 0, 1)
+        assert f"the price band 0.{low:04}".rstrip("0").encode() in found
+        assert f" to {low}.00: check".encode() in found
+    assert len(templates) == 2  # the key of its form, and that of its codes
 
 
 def test_a_backlog_is_not_sent_from_a_damaged_store(tmp_path):
