@@ -11,14 +11,14 @@ from typing import Final
 from replicated_exchange.harness.bench.flow import CYCLE, Answer, Kind, Step, Sweeps
 from replicated_exchange.harness.bench.session import LoadSession
 
-_ANSWER_TO: Final = {
+ANSWER_TO: Final = {
     Kind.NEW: "accepted",
     Kind.CROSS: "accepted",
     Kind.REPLACE: "replaced",
     Kind.CANCEL: "canceled",
 }
 PROBLEMS_SHOWN: Final = 20
-_ANSWERED_OFTEN: Final = 255
+ANSWERED_OFTEN: Final = 255
 _Side = tuple[str, str, int, int]
 """Side, symbol, quantity and price in one report of a trade."""
 
@@ -60,6 +60,9 @@ class Audit:
         """Executions without a match number, with their ExecIDs."""
         for session in sessions:
             self._read_session(session)
+        self._check_trades()
+
+    def _check_trades(self) -> None:
         # The two reports of a trade are consecutive events.
         for place, (_, reported) in enumerate(sorted(self._unnumbered)):
             self._pair(place // 2 + 1, reported)
@@ -86,7 +89,7 @@ class Audit:
                 else:
                     self._problem(f"{session.name}: {step} cannot cause {answer}")
             else:
-                answers[number] = min(_ANSWERED_OFTEN, answers[number] + 1)
+                answers[number] = min(ANSWERED_OFTEN, answers[number] + 1)
                 self._answer(session, answer, number, time_ns)
         lost = answers.count(0)
         self.lost += lost
@@ -110,14 +113,16 @@ class Audit:
     def _answer(self, session: LoadSession, answer: Answer, number: int, time_ns: int) -> None:
         step = session.flow.step(number)
         self.all_answered += 1
-        if answer.kind != _ANSWER_TO[step.kind]:
+        if answer.kind != ANSWER_TO[step.kind]:
             self._problem(f"{session.name}: request {number}, {step}, was answered {answer}")
         elif step.quantity and answer.quantity != step.quantity:
             self._problem(f"{session.name}: request {number}, {step}: other terms in {answer}")
         if isinstance(session.flow, Sweeps):
             self.sweeps += step.kind is Kind.CROSS
             return
-        sent_ns = session.sent_ns[number]
+        self._time(session.sent_ns[number], time_ns)
+
+    def _time(self, sent_ns: int, time_ns: int) -> None:
         if self._begun_ns <= time_ns < self._ended_ns:
             self.answered += 1
         if self._begun_ns <= sent_ns < self._ended_ns:

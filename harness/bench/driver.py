@@ -14,9 +14,11 @@ from typing import Any, Final
 
 from replicated_exchange.harness.bench.figures import NS_PER_S
 from replicated_exchange.harness.bench.flow import SWEEP_EVERY_NS, Sweeps
+from replicated_exchange.harness.bench.market_load import Members
 from replicated_exchange.harness.bench.session import Connection, LoadError, LoadSession
 from replicated_exchange.harness.deadlines import scaled
 
+Sender = LoadSession | Members
 TICK_NS: Final = 500_000
 """At a rate, requests are due in groups, one group per tick."""
 _LONGEST_WAIT_NS: Final = 50_000_000
@@ -56,9 +58,9 @@ class Driver:
 
     def __init__(
         self,
-        sessions: Sequence[LoadSession],
+        sessions: Sequence[Sender],
         readers: Sequence[Connection] = (),
-        sweepers: Sequence[LoadSession] = (),
+        sweepers: Sequence[Sender] = (),
     ) -> None:
         """`readers` only receive. `sweepers` send their rounds by the clock, in either loop."""
         self.sessions = sessions
@@ -113,7 +115,7 @@ class Driver:
         return self._sweep_ns - now_ns
 
     @staticmethod
-    def _send_now(session: LoadSession, count: int) -> None:
+    def _send_now(session: Sender, count: int) -> None:
         now_ns = time.perf_counter_ns()
         session.sent_ns.extend([now_ns] * session.send(count))
 
@@ -177,9 +179,9 @@ class Driver:
     def _ask_all(self) -> bool:
         for session in self._senders:
             session.ask_whether_that_is_all()
-        return self._wait(lambda session: session.scanner.settled, _QUESTION_TIMEOUT_S)
+        return self._wait(lambda session: session.is_settled, _QUESTION_TIMEOUT_S)
 
-    def _wait(self, is_done: Callable[[LoadSession], bool], timeout_s: float) -> bool:
+    def _wait(self, is_done: Callable[[Sender], bool], timeout_s: float) -> bool:
         deadline_ns = time.perf_counter_ns() + int(timeout_s * NS_PER_S)
         while not all(map(is_done, self._senders)):
             self._exchange(_LONGEST_WAIT_NS)
@@ -187,7 +189,7 @@ class Driver:
                 return False
         return True
 
-    def _exchange(self, wait_ns: int) -> list[tuple[LoadSession, int]]:
+    def _exchange(self, wait_ns: int) -> list[tuple[Sender, int]]:
         """Wait at most `wait_ns` for sockets; returns the number of new answers of each session."""
         full = [session for session in self._senders if session.unsent]
         wait_s = max(0, min(wait_ns, _LONGEST_WAIT_NS)) / NS_PER_S

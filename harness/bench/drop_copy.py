@@ -9,7 +9,7 @@ from typing import Final
 from replicated_exchange.harness.bench.audit import Audit
 from replicated_exchange.harness.bench.figures import NS_PER_S, Facts
 from replicated_exchange.harness.bench.fix_load import FixScanner, fix_messages, kind_of
-from replicated_exchange.harness.bench.session import Connection
+from replicated_exchange.harness.bench.session import Connection, Recording
 from replicated_exchange.harness.bench.standing_orders import KEEPER
 
 READER: Final = "COPIES"
@@ -28,7 +28,7 @@ class DropCopy(Connection):
     scanner: FixScanner
 
     def __init__(self, folder: Path, fix_version: str) -> None:
-        super().__init__(READER, _CopyScanner(READER, fix_version), folder)
+        super().__init__(READER, _CopyScanner(READER, fix_version), Recording(folder))
 
     def audit(self, originals: Audit, begun_ns: int, ended_ns: int) -> Facts:
         """Compare the copies with the reports that the clients received. `copies_per_s` covers

@@ -31,9 +31,11 @@ from replicated_exchange.harness.bench.child import in_new_process
 from replicated_exchange.harness.bench.command_flow import SEED, CommandFlow
 from replicated_exchange.harness.bench.figures import Facts, host_facts
 from replicated_exchange.harness.bench.flow import STYLES
+from replicated_exchange.harness.bench.load import Market
 from replicated_exchange.harness.bench.state_machine_load import (
     CLIENTS,
-    measure_flow,
+    SYMBOLS,
+    measure_market,
     prepare,
     python_commands,
     timed,
@@ -64,19 +66,12 @@ _CANCEL: Final = int(MessageKind.CANCEL)
 _EXECUTED: Final = int(EventKind.ORDER_EXECUTED)
 
 
-def run_flows(
-    flows: Iterable[str],
-    entry: str,
-    commands: int,
-    *,
-    fees: bool = False,
-    rules: int = RULES_VERSION,
-) -> Facts:
+def run_flows(markets: Iterable[Market], commands: int, rules: int = RULES_VERSION) -> Facts:
     """Measure flows of `exchange dev bench throughput`, each in a process of its own."""
     found = {}
-    for flow in flows:
-        say(f"state machine: {commands} commands of the flow {flow} over {entry}")
-        found[flow] = in_new_process(measure_flow, flow, entry, commands, CLIENTS, fees, rules)
+    for market in markets:
+        say(f"state machine: {commands} commands of the flow {market.flow} over {market.entry}")
+        found[market.flow] = in_new_process(measure_market, market, commands, rules)
     return {"flows": found, "host": host_facts()}
 
 
@@ -91,7 +86,8 @@ def run_engine(
     say(f"state machine: {messages} commands, {open_orders} open orders")
     facts["state_machine"] = in_new_process(measure_commands, messages, open_orders, INSTRUMENTS)
     facts["python_share"] = facts["state_machine"]["python_share"]
-    facts["flows"] = run_flows(STYLES, entry, messages)["flows"]
+    markets = (Market(entry=entry, clients=CLIENTS, symbols=SYMBOLS, flow=flow) for flow in STYLES)
+    facts["flows"] = run_flows(markets, messages)["flows"]
     say("state machine: each kind of plain order")
     facts["plain_order_us"] = in_new_process(measure_kinds)
     say("state machine: the same where cash and positions are counted")

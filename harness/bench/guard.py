@@ -18,11 +18,14 @@ from replicated_exchange.harness.bench.disk_guard import DISK_BOUNDS, count_writ
 from replicated_exchange.harness.bench.figures import Facts
 from replicated_exchange.harness.bench.flow import CYCLE, NS_PER_REQUEST
 from replicated_exchange.harness.bench.load import BOTH, Market, Setup, set_up
+from replicated_exchange.harness.bench.market_flow import INSTRUMENTS, MARKET, SESSIONS
 from replicated_exchange.harness.bench.rig import feed_facts, temporary_folder
 from replicated_exchange.harness.bench.usage import count_commands, python_share
 from replicated_exchange.harness.local import LocalExchange, wait_for
 
 BOUNDS: Final = {"python_share": 0.002, "most_waiting": 200, "calls_per_request": 0.3}
+MARKET_BOUNDS: Final = {"python_share": 0.03, "most_waiting": 200, "calls_per_request": 10}
+"""The flow `market` has triggers, lists and rare rejections, which are left to Python."""
 CLIENTS, SYMBOLS, WINDOW = 8, 100, 400
 LEAST_REQUESTS: Final = 50_000
 TICKS: Final = 3
@@ -41,17 +44,24 @@ async def run_guard(flows: Iterable[str], program: Path | None, *, spares: bool 
     exchange. Raises LocalExchangeError."""
     found, problems = {}, []
     for flow in flows:
-        say(f"{flow}: {CLIENTS} sessions over FIX and OUCH, window {WINDOW}")
         market = _market(flow, program, spares)
+        say(f"{flow}: {market.clients} sessions, {CLIENTS * WINDOW} requests in flight")
         with temporary_folder() as folder:
             shutil.copy(counters.__file__, folder / "sitecustomize.py")
             async with set_up(market, python_path=folder) as setup:
                 found[flow] = facts = await _count(setup, folder)
-        problems += [f"{flow}: {each}" for each in facts.pop("problems") + excesses(facts)]
+        beyond = excesses(facts, MARKET_BOUNDS if flow == MARKET else BOUNDS)
+        problems += [f"{flow}: {each}" for each in facts.pop("problems") + beyond]
     disk = await _count_disk(program) if _DISK_FLOW in found else None
     if disk is not None:
         problems += [f"disk: {each}" for each in disk.pop("problems") + excesses(disk, DISK_BOUNDS)]
-    return {"flows": found, "disk": disk, "bounds": BOUNDS | DISK_BOUNDS, "problems": problems}
+    return {
+        "flows": found,
+        "disk": disk,
+        "bounds": BOUNDS | DISK_BOUNDS,
+        "market_bounds": MARKET_BOUNDS,
+        "problems": problems,
+    }
 
 
 async def _count_disk(program: Path | None) -> Facts | None:
@@ -65,22 +75,26 @@ async def _count_disk(program: Path | None) -> Facts | None:
 
 
 def _market(flow: str, program: Path | None, spares: bool) -> Market:
-    return Market(
+    market = Market(
         entry=BOTH, clients=CLIENTS, symbols=SYMBOLS, flow=flow, program=program, spares=spares
     )
+    if flow == MARKET:
+        return replace(market, entry="fix", clients=SESSIONS, symbols=INSTRUMENTS)
+    return market
 
 
 async def _count(setup: Setup, folder: Path) -> Facts:
     exchange, driver = setup.exchange, setup.driver
+    window = WINDOW * CLIENTS // len(driver.sessions)
 
     def sent() -> int:
-        return sum(session.sent for session in setup.sessions)
+        return sum(session.sent for session in driver.sessions)
 
     # The share of the sweeps must not grow on a slow machine.
     driver.sweep_clock_ns = lambda: sent() * NS_PER_REQUEST
 
     def warm_up() -> None:
-        driver.closed(WINDOW, lambda: all(each.sent >= CYCLE for each in setup.sessions))
+        driver.closed(window, lambda: all(each.sent >= CYCLE for each in driver.sessions))
 
     problems = await setup.drive(warm_up, _TIMEOUT_S, is_last=False)
     await _signal_all(exchange, folder, 1)
@@ -90,7 +104,7 @@ async def _count(setup: Setup, folder: Path) -> Facts:
     def is_done() -> bool:
         return time.time() > end_s and sent() - before >= LEAST_REQUESTS
 
-    problems += await setup.drive(lambda: driver.closed(WINDOW, is_done), _TIMEOUT_S)
+    problems += await setup.drive(lambda: driver.closed(window, is_done), _TIMEOUT_S)
     counted = await _signal_all(exchange, folder, 2)
     share, requests = await python_share(exchange, counts), sent() - before
     seconds = time.time() - begun_s

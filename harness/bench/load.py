@@ -23,14 +23,24 @@ from replicated_exchange.harness.bench.drop_copy import LAST_REPORT, READER, Dro
 from replicated_exchange.harness.bench.figures import NS_PER_US, Facts, host_facts, percentiles
 from replicated_exchange.harness.bench.fix_load import DEFAULT_VERSION, FIX_REQUESTS_MAX
 from replicated_exchange.harness.bench.flow import STYLES, Flow, Style, Sweeps
+from replicated_exchange.harness.bench.market_audit import MarketAudit
+from replicated_exchange.harness.bench.market_flow import (
+    ALL_PROPERTIES,
+    MARKET,
+    Population,
+    Property,
+)
+from replicated_exchange.harness.bench.market_load import Members
 from replicated_exchange.harness.bench.rig import hashes_equal, temporary_exchange, with_durability
 from replicated_exchange.harness.bench.session import SERVER_NAME, LoadError, LoadSession
 from replicated_exchange.harness.bench.standing_orders import KEEPER, Keeper, standing_orders
 from replicated_exchange.harness.deadlines import scaled
 from replicated_exchange.harness.local import WITH_FIX_SPARES, LocalExchange, LocalExchangeError
+from replicated_exchange.oms.price import format_price
 
-SYMBOLS_MAX: Final = 100
+SYMBOLS_MAX: Final = 10_000
 CLIENTS_MAX: Final = 64
+"""In a flow other than `market`."""
 GATEWAYS_MAX: Final = 4
 SWEEPER: Final = "SWEEP"
 BOTH: Final = "both"
@@ -49,6 +59,10 @@ _FEES: Final = """
 tier = "standard"
 rates = { add = "-0.0020", remove = "0.0030+0.001%" }
 """
+_MARKET_STYLE: Final = Style(has_margin=True, has_protection=True)
+_ORDER_QUANTITY_MAX: Final = 500_000
+_WINDOWS_MAX: Final = 32
+_FURTHER_CONNECTIONS: Final = 100
 _COPIES_TIMEOUT_S: Final = 120.0
 _HASH_TIMEOUT_S: Final = 60.0
 
@@ -63,7 +77,9 @@ class Market:
     gateways: int = 1
     durability: str = "majority-disk"
     tls: bool = False
-    flow: str = "plain"  # one of STYLES
+    flow: str = "plain"  # one of STYLES, or MARKET
+    properties: frozenset[Property] = ALL_PROPERTIES
+    """Of the flow `market`, which may also give a client several accounts."""
     fix_version: str = DEFAULT_VERSION
     drop_copy: bool = False
     """One drop copy session reads the reports of all clients."""
@@ -83,13 +99,24 @@ class Market:
     """Of all its members and instruments, where several markets share an exchange."""
 
     def __post_init__(self) -> None:
-        assert self.clients <= CLIENTS_MAX, f"{self.clients} clients"
+        most_clients = self.population.accounts if self.population else CLIENTS_MAX
+        assert self.clients <= most_clients, f"{self.clients} clients"
         assert self.symbols <= SYMBOLS_MAX, f"{self.symbols} symbols"
         assert self.gateways <= GATEWAYS_MAX, f"{self.gateways} gateways"
 
     @property
     def style(self) -> Style:
-        return STYLES[self.flow]
+        return _MARKET_STYLE if self.flow == MARKET else STYLES[self.flow]
+
+    @property
+    def population(self) -> Population | None:
+        """None unless the flow is `market`."""
+        is_market = self.flow == MARKET
+        return Population(self.properties, self.clients, self.symbols) if is_market else None
+
+    def window_of_sender(self, window: int) -> int:
+        """The clients of the flow `market` are one sender, so they pool their windows."""
+        return window * min(self.clients, _WINDOWS_MAX) if self.population else window
 
     @property
     def has_keeper(self) -> bool:
@@ -143,6 +170,8 @@ class Market:
         for key in () if self.entry == BOTH else (self.entry, f"{self.entry}_http"):
             addresses = [f"127.0.0.1:{port}" for port in _PORTS[key][: self.gateways]]
             changes[f"addresses.{key}"] = toml_text(addresses)
+        if self.clients > CLIENTS_MAX:
+            changes["fix.max_connections"] = str(self.clients + _FURTHER_CONNECTIONS)
         if self.spares:
             changes |= WITH_FIX_SPARES
         if self.whole:
@@ -159,6 +188,40 @@ class Market:
 
     def members(self) -> str:
         """TOML of the instruments, accounts and sessions that the default configuration lacks."""
+        tables = self._cycle_members() if self.population is None else self._market_members()
+        if self.has_keeper:
+            tables.append(toml_table("accounts", account=self.keeper))
+            tables.append(toml_table("fix_sessions", comp_id=self.keeper, account=self.keeper))
+        if self.drop_copy:
+            sessions = [*self.client_names, *self.sweeper_names, self.keeper]
+            read = {"sessions": sessions, "version": self.fix_version}
+            tables.append(toml_table("drop_copy_sessions", comp_id=READER, **read))
+        return "".join(tables) + (_FEES if self.has_fees else "")
+
+    def _market_members(self) -> list[str]:
+        population, tables = self.population, []
+        assert population is not None
+        for number, symbol in enumerate(self.symbol_names):
+            price = format_price(population.opening_price(number))
+            tables.append(
+                toml_table("instruments", symbol=symbol, reference_price=price, **_PROTECTION)
+            )
+        for number in range(population.accounts):
+            terms = {
+                "account": f"BENCH{number + 1}",
+                "firm": f"BROKER{population.firm(number) + 1}",
+                "type": "cash" if population.is_cash(number) else "margin",
+                "cash": MARGIN_CASH,
+                "max_order_quantity": _ORDER_QUANTITY_MAX,
+            }
+            tables.append(toml_table("accounts", **terms))
+        further = {"accounts": ["*"]} if population.accounts > self.clients else {}
+        for number, name in enumerate(self.client_names):
+            own = {"account": f"BENCH{number + 1}", "gateway": number % self.gateways + 1}
+            tables.append(toml_table("fix_sessions", comp_id=name, **own, **further))
+        return tables
+
+    def _cycle_members(self) -> list[str]:
         protection = _PROTECTION if self.style.has_protection else {}
         further = [symbol for symbol in self.symbol_names if symbol not in DEFAULT_SYMBOLS]
         tables = [toml_table("instruments", symbol=symbol, **protection) for symbol in further]
@@ -174,14 +237,7 @@ class Market:
                 tables.append(
                     toml_table("fix_sessions", comp_id=name, account=account, gateway=gateway)
                 )
-        if self.has_keeper:
-            tables.append(toml_table("accounts", account=self.keeper))
-            tables.append(toml_table("fix_sessions", comp_id=self.keeper, account=self.keeper))
-        if self.drop_copy:
-            sessions = [*self.client_names, *self.sweeper_names, self.keeper]
-            read = {"sessions": sessions, "version": self.fix_version}
-            tables.append(toml_table("drop_copy_sessions", comp_id=READER, **read))
-        return "".join(tables) + (_FEES if self.has_fees else "")
+        return tables
 
 
 def toml_table(name: str, **keys: object) -> str:
@@ -198,8 +254,13 @@ class Setup:
         authority, folder, version = config.tls.authority, config.data_dir, market.fix_version
         self.market = market
         self.exchange = exchange
+        self._copies = [DropCopy(folder, version)] if market.drop_copy else []
         self._senders = []
-        for number, name in enumerate(market.client_names + market.sweeper_names):
+        self._members: Members | None = None
+        names = market.client_names + market.sweeper_names
+        if market.population is not None:
+            self._members, names = Members(market.population, names, folder, seed), []
+        for number, name in enumerate(names):
             count, flow = (
                 FIX_REQUESTS_MAX if name == SWEEPER else requests,
                 market.flow_of(name, seed),
@@ -208,8 +269,9 @@ class Setup:
                 LoadSession(market.entry_of(number), name, flow, folder, count, version)
             )
         self.sessions, sweepers = self._senders[: market.clients], self._senders[market.clients :]
-        self._copies = [DropCopy(folder, version)] if market.drop_copy else []
-        self.driver = Driver(self.sessions, self._copies, sweepers)
+        self.driver = Driver(
+            [self._members] if self._members else self.sessions, self._copies, sweepers
+        )
         self._tls = None if authority is None else ssl.create_default_context(cafile=authority)
         self._fix_tls = self._tls if market.entry == "fix" else None
         orders = list(standing_orders(market.style, market.symbol_names))
@@ -222,9 +284,16 @@ class Setup:
             await self._keeper.enter()
         for reader in self._copies:
             await asyncio.to_thread(reader.connect, addresses.drop_copy, self._fix_tls)
+        if self._members is not None:
+            await asyncio.to_thread(self._members.connect, addresses.fix, self._tls)
         for number, session in enumerate(self._senders):
             gateways = addresses.ouch if self.market.entry_of(number) == "ouch" else addresses.fix
             await asyncio.to_thread(session.connect, gateways[number % len(gateways)], self._tls)
+
+    async def prepare(self, requests: int) -> None:
+        """Make the next requests of the flow `market` now, instead of during the load."""
+        if self._members is not None:
+            await asyncio.to_thread(self._members.tape.prepare, requests)
 
     async def drive(
         self, send: Callable[[], None], timeout_s: float = 30.0, *, is_last: bool = True
@@ -262,7 +331,12 @@ class Setup:
         loads share. The figures cover [begun_ns, ended_ns)."""
         market, config = self.market, self.exchange.config
         problems = problems + await self._finish()
-        audit = await asyncio.to_thread(Audit, self._senders, begun_ns, ended_ns)
+        shares = None
+        if self._members is None:
+            audit = await asyncio.to_thread(Audit, self._senders, begun_ns, ended_ns)
+        else:
+            audit = await asyncio.to_thread(MarketAudit, self._members, begun_ns, ended_ns)
+            shares = audit.shares()
         problems += audit.problems
         if audit.unfilled:
             problems.append(f"{audit.unfilled} crossing orders were not filled")
@@ -278,6 +352,8 @@ class Setup:
             "entry": market.entry,
             "fix_version": market.fix_version if market.entry == "fix" else None,
             "flow": market.flow,
+            "properties": market.population and sorted(market.properties),
+            "shares": shares,
             "fees": market.has_fees,
             "prevented": audit.prevented,
             "sweeps": audit.sweeps,
@@ -294,6 +370,8 @@ class Setup:
     async def aclose(self) -> None:
         for connection in (*self._senders, *self._copies):
             connection.close()
+        if self._members is not None:
+            self._members.close()
         await self._keeper.client.stop()
 
 

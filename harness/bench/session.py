@@ -77,13 +77,12 @@ class Recording:
 class Connection:
     """A client's socket. It records every received byte."""
 
-    def __init__(self, name: str, scanner: FixScanner | OuchScanner, folder: Path) -> None:
-        """`folder` takes the recording. Raises OSError."""
+    def __init__(self, name: str, scanner: FixScanner | OuchScanner, recording: Recording) -> None:
         self.name = name
         self.scanner = scanner
         self.answered = 0
         """As counted by the scanner."""
-        self.recording = Recording(folder)
+        self.recording = recording
         self.unsent = b""
         """The bytes that the socket has not taken yet."""
         self._socket = socket.socket()
@@ -121,10 +120,13 @@ class Connection:
             raise LoadError(f"{self.name}: {error}") from error
         if not data:
             raise LoadError(f"{self.name}: the exchange has ended the connection")
-        self.recording.add(data)
-        count = self.scanner.feed(data)
+        count = self._note(data)
         self.answered += count
         return count
+
+    def _note(self, data: bytes) -> int:
+        self.recording.add(data)
+        return self.scanner.feed(data)
 
     def _read(self) -> bytes:
         """With TLS, one call returns one record, so further calls follow a full one."""
@@ -145,14 +147,15 @@ class Connection:
     def stay_alive(self, now_ns: int, idle_ns: int) -> None:
         """Send a heartbeat after `idle_ns` of silence."""
         if now_ns - self._written_ns > idle_ns and self.scanner.heartbeat:
-            self._write(self.scanner.heartbeat)
+            self.write(self.scanner.heartbeat)
 
     def flush(self) -> None:
         """Write unsent data when the socket is writable."""
         unsent, self.unsent = self.unsent, b""
-        self._write(unsent)
+        self.write(unsent)
 
-    def _write(self, data: bytes) -> None:
+    def write(self, data: bytes) -> None:
+        """Send data, or keep it in `unsent`. Raises LoadError."""
         self._written_ns = time.perf_counter_ns()
         if self.unsent:
             self.unsent += data
@@ -185,7 +188,7 @@ class LoadSession(Connection):
         """A client over "fix" or "ouch" that ends after `count` requests. Raises OSError."""
         is_ouch = entry == "ouch"
         scanner = OuchScanner(name) if is_ouch else FlowScanner(name, fix_version)
-        super().__init__(name, scanner, folder)
+        super().__init__(name, scanner, Recording(folder))
         self.flow = flow
         self.count = count
         self.sent = 0
@@ -207,10 +210,14 @@ class LoadSession(Connection):
         """Send the next requests, up to `count` of them; returns how many."""
         count = min(count, self.count - self.sent)
         if count:
-            self._write(self._frames.take(self.sent, count))
+            self.write(self._frames.take(self.sent, count))
             self.sent += count
         return count
 
+    @property
+    def is_settled(self) -> bool:
+        return self.scanner.settled
+
     def ask_whether_that_is_all(self) -> None:
         """The scanner is `settled` after everything that the requests so far have caused."""
-        self._write(self.scanner.question(self.sent))
+        self.write(self.scanner.question(self.sent))

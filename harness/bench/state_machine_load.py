@@ -9,8 +9,9 @@ from __future__ import annotations
 
 import gc
 import time
-from collections import Counter
-from collections.abc import Iterable, Iterator, Sequence
+from collections import Counter, defaultdict
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import closing
 from datetime import UTC
 from itertools import cycle, islice
 from random import Random
@@ -40,6 +41,8 @@ from replicated_exchange.harness.bench.flow import (
     Sweeps,
 )
 from replicated_exchange.harness.bench.load import Market
+from replicated_exchange.harness.bench.market_flow import MarketFlow
+from replicated_exchange.harness.bench.market_load import LABELS, Tape
 from replicated_exchange.harness.bench.ouch_load import ouch_request
 from replicated_exchange.harness.bench.rig import temporary_folder
 from replicated_exchange.harness.bench.standing_orders import KEEPER, standing_orders
@@ -121,13 +124,13 @@ def _client_commands(entry: str, session: str, account: str, flow: Flow) -> Iter
         first += _PIECE
 
 
-def _in_turns(market: Market, accounts: dict[str, str]) -> Iterator[tuple[Step, Command]]:
+def _in_turns(market: Market, accounts: dict[str, str]) -> Iterator[tuple[str, Command]]:
     """The requests of all clients, in turns of random length, and between them the sweeps."""
 
-    def requests_of(name: str) -> Iterator[tuple[Step, Command]]:
+    def requests_of(name: str) -> Iterator[tuple[str, Command]]:
         flow = market.flow_of(name, seed=1)
         commands = _client_commands(market.entry, name, accounts[name], flow)
-        return zip(cycle(flow.steps), commands)
+        return zip(cycle(map(_label, flow.steps)), commands)
 
     chooser = Random(1)
     sweepers = [requests_of(name) for name in market.sweeper_names]
@@ -144,6 +147,19 @@ def _in_turns(market: Market, accounts: dict[str, str]) -> Iterator[tuple[Step, 
             since_sweep_ns += size * NS_PER_REQUEST - SWEEP_EVERY_NS
 
 
+def _of_market(
+    flow: MarketFlow, market: Market, accounts: dict[str, str], clock_ns: Callable[[], int]
+) -> Iterator[tuple[str, Command]]:
+    """The requests of the flow `market`, each with its label."""
+    names = market.client_names
+    with closing(Tape(flow, names)) as tape:
+        while True:
+            for session, frame in tape.take(1, clock_ns()):
+                kind, note = LABELS[tape.labels[tape.taken - 1]]
+                (command,) = _fix_commands(names[session], accounts[names[session]], frame)
+                yield f"{kind.value}, {note}" if note else kind.value, command
+
+
 class Node:
     """The state machine of a market, with the log that a leader would make for it."""
 
@@ -155,6 +171,12 @@ class Node:
         accounts = {each.comp_id: each.account for each in config.fix_sessions}
         accounts |= {each.username: each.account for each in config.ouch_users}
         self.requests = _in_turns(market, accounts)
+        self.warm_up = market.clients * CYCLE
+        """The number of requests after which the books are as they will stay."""
+        if market.population is not None:
+            flow = MarketFlow(market.population, 1, _START_NS)
+            self.requests = _of_market(flow, market, accounts, lambda: self._now_ns)
+            self.warm_up = flow.opening + CLIENTS * CYCLE
         self.machine = ExchangeStateMachine()
         self.machine.state.rules = RULES[rules]
         self.applied = 0
@@ -192,11 +214,12 @@ class Node:
         self.events.update(event[0] for event in events)
         return cpu_s
 
-    def complete(self, requests: Sequence[Command] = ()) -> None:
-        """Apply one log entry, and further ones until no work is left."""
-        self.apply(requests)
+    def complete(self, requests: Sequence[Command] = ()) -> float:
+        """Apply one log entry, and further ones until no work is left; returns the CPU seconds."""
+        cpu_s = self.apply(requests)
         while self.machine.continuation() is not None:
-            self.apply(())
+            cpu_s += self.apply(())
+        return cpu_s
 
     def play(self, count: int) -> list[float]:
         """Apply the next requests; returns the CPU us per request of each entry."""
@@ -224,15 +247,22 @@ def measure_flow(
     fees: bool = False,
     rules: int = RULES_VERSION,
 ) -> Facts:
-    """CPU time per command of a flow, after one cycle of each client.
+    """measure_market() with a flow that repeats its cycle."""
+    market = Market(entry=entry, clients=clients, symbols=SYMBOLS, flow=flow, fees=fees)
+    return measure_market(market, commands, rules)
 
-    `python_by_kind` comes from up to one further cycle, applied command by command: for each kind
-    of request, its commands that left the core as a share of all commands.
+
+def measure_market(market: Market, commands: int, rules: int = RULES_VERSION) -> Facts:
+    """CPU time per command of a flow, after a warm-up.
+
+    `python_by_kind` comes from up to 40,000 further requests, applied one by one: for each kind of
+    request, its commands that left the core as a share of all commands. `python_us_by_kind` is the
+    mean CPU time of these commands.
     """
     gc.disable()
-    node = Node(Market(entry=entry, clients=clients, symbols=SYMBOLS, flow=flow, fees=fees), rules)
-    cycles = clients * CYCLE
-    node.play(cycles)
+    node = Node(market, rules)
+    cycles = min(market.clients, CLIENTS) * CYCLE
+    node.play(node.warm_up)
     applied, in_python, events = node.applied, node.in_python, node.events.copy()
     costs_us: list[float] = []
     for first in range(0, commands, cycles):
@@ -242,13 +272,16 @@ def measure_flow(
     node.complete()
     by_kind: Counter[str] = Counter()
     sample = min(cycles, commands)
-    for step, command in islice(node.requests, sample):
+    python_s: defaultdict[str, float] = defaultdict(float)
+    for label, command in islice(node.requests, sample):
         before = node.in_python
-        node.complete([command])
-        by_kind[_label(step)] += node.in_python - before
+        cpu_s = node.complete([command])
+        if node.in_python > before:
+            by_kind[label] += node.in_python - before
+            python_s[label] += cpu_s
     node.machine.check_invariants()
     refused = sum(node.events[kind] for kind in _REFUSALS)
-    assert not refused, f"{refused} requests of the flow {flow} were refused"
+    assert market.population or not refused, f"{refused} requests of {market.flow} were refused"
     return {
         "orders_per_s": round(1e6 / median(costs_us)),
         "us_per_command": round(median(costs_us), 3),
@@ -257,9 +290,13 @@ def measure_flow(
         "most_waiting": most_waiting,
         "python_share": round(share, 4),
         "python_by_kind": {kind: round(n / sample, 4) for kind, n in by_kind.most_common() if n},
+        "python_us_by_kind": {
+            kind: round(1e6 * python_s[kind] / n, 1) for kind, n in by_kind.most_common()
+        },
         "commands": commands,
+        "refused": sum(events[kind] for kind in _REFUSALS),
         "executions": events[EventKind.ORDER_EXECUTED] // 2,
-        "entry": entry,
-        "fees": fees,
+        "entry": market.entry,
+        "fees": market.fees,
         "rules": rules,
     }

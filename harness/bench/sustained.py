@@ -20,9 +20,10 @@ from replicated_exchange.harness.bench.throughput import Load, run_throughput
 _DECADE: Final = 100, 110, 125, 140, 160, 180, 200, 225, 250, 280, 320, 360, 400, 450, 500, 560
 RATES: Final = [step * 10**power for power in range(4) for step in (*_DECADE, 630, 710, 800, 900)]
 """Each is about 12 % above the one before."""
-_SHORT: Final = Load(
+MIXED: Final = Load(
     entry="fix", flow="mixed", clients=8, symbols=100, whole=True, seconds=20, warm_up_s=2
 )
+"""A short run."""
 _LONG_S: Final = 150.0
 """Checkpoints are due every minute, and the second one must be finished."""
 _OF_EACH_RUN: Final = "rate", "seconds", "kept_up", "behind", "stolen_share"
@@ -37,8 +38,8 @@ Measure = Callable[[Load], Awaitable[Facts]]
 class _Runs:
     """The runs of one search."""
 
-    def __init__(self, program: Path | None, measure: Measure) -> None:
-        self._short = replace(_SHORT, program=program, gives_up=True)
+    def __init__(self, short: Load, measure: Measure) -> None:
+        self._short = replace(short, gives_up=True)
         self._measure = measure
         self.counted: list[Facts] = []
         self.discarded = 0
@@ -77,10 +78,10 @@ class _Runs:
 
 
 async def run_sustained(
-    start: int, program: Path | None = None, measure: Measure = run_throughput
+    start: int, program: Path | None = None, measure: Measure = run_throughput, load: Load = MIXED
 ) -> Facts:
     """Search from the rate `start`. Raises LocalExchangeError."""
-    runs = _Runs(program, measure)
+    runs = _Runs(replace(load, program=program), measure)
     facts: Facts = {"orders_per_s": None, "ack_us": None}
     rates = await runs.candidates(start)
     while rates and not runs.problems:
@@ -101,6 +102,8 @@ async def run_sustained(
     if not (facts["orders_per_s"] or runs.problems):
         runs.problems.append(f"the exchange does not sustain {RATES[0]} requests/s")
     return facts | {
+        "flow": load.flow,
+        "clients": load.clients,
         "runs": runs.counted,
         "discarded_runs": runs.discarded,
         "problems": runs.problems,

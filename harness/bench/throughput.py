@@ -38,6 +38,8 @@ from replicated_exchange.harness.bench.usage import (
 from replicated_exchange.harness.local import LocalExchange
 
 _LOOK_EVERY_NS: Final = 5 * NS_PER_S
+_PREPARED_PER_S: Final = 40_000
+"""For a closed loop. If the exchange is faster, the clients make the other requests as they go."""
 _HOPELESS_S: Final = 8.0
 """A load gives up when a reader is so much further behind than it may be at the end."""
 
@@ -64,6 +66,7 @@ class Load(Market):
 async def run_throughput(load: Load) -> Facts:
     """Start an exchange, load it, reconcile. Raises LocalExchangeError."""
     async with set_up(load) as setup:
+        await setup.prepare(round((load.rate or _PREPARED_PER_S) * (load.warm_up_s + load.seconds)))
         if load.whole:  # or the kernel writes what earlier programs have left during the load
             await asyncio.to_thread(os.sync)
         say(f"ready: node {setup.exchange.ready['leader']} leads")
@@ -78,7 +81,8 @@ async def _measure(setup: Setup, load: Load) -> Facts:
     begun_ns = time.perf_counter_ns() + int(load.warm_up_s * NS_PER_S)
     ended_ns = begun_ns + int(load.seconds * NS_PER_S)
     if load.rate is None:
-        send = partial(driver.closed, load.window, lambda: time.perf_counter_ns() >= ended_ns)
+        window = load.window_of_sender(load.window)
+        send = partial(driver.closed, window, lambda: time.perf_counter_ns() >= ended_ns)
     else:
         send = partial(driver.opened, load.rate, ended_ns)
     driving = asyncio.create_task(setup.drive(send))
@@ -163,7 +167,7 @@ async def _watch(setup: Setup, load: Load, begun_ns: int, ended_ns: int) -> _Wat
     exchange, middle_ns = setup.exchange, (begun_ns + ended_ns) // 2
 
     def answered() -> int:
-        return sum(session.answered for session in setup.sessions)
+        return sum(session.answered for session in setup.driver.sessions)
 
     def used_s() -> dict[str, float]:
         return cpu_by_process(exchange) | {"clients": cpu_seconds(os.getpid())}

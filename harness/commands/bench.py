@@ -8,6 +8,7 @@ import json
 import signal
 import subprocess
 from collections.abc import Callable, Coroutine
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -77,6 +78,7 @@ _PROGRAM = click.Path(path_type=Path, exists=True, dir_okay=False, executable=Tr
 _PROGRAM_IS = "the `exchange` command of another installation, such as old/.venv/bin/exchange"
 _VERSION_TIMEOUT_S = scaled(60)
 _FLOWS = click.Choice(["plain", "self-trade", "mixed", "sweeps"])
+_ALL_FLOWS = click.Choice([*_FLOWS.choices, "market"])
 _COMPARABLE = ["sustained", "throughput", "latency", "fanout", "web"]
 
 
@@ -94,6 +96,85 @@ def _installation(ctx: click.Context, param: click.Parameter, path: Path | None)
             f"`{path} --version` does not print the version of an exchange. Expected: {_PROGRAM_IS}"
         )
     return path.absolute()
+
+
+_CYCLES_ARE = (
+    "plain: limit orders. self-trade: each with self-trade prevention. mixed: margin accounts, "
+    "price protection, market orders, post-only, self-trade prevention, icebergs, stops and pegs. "
+    "sweeps: plain, and one more member that ten times a second trades 100 small orders with one."
+)
+_FLOWS_ARE = f"{_CYCLES_ARE} market: the order flow of a real market, over FIX.4.4."
+cycle_option = click.option(
+    "--flow", type=_FLOWS, default="plain", show_default=True, help=_CYCLES_ARE
+)
+
+
+def flow_options(flow: str | None, clients: int, symbols: int) -> Callable[[Function], Function]:
+    """The options that choose any flow and its size, with the defaults for a flow other than
+    `market`. The function gets them as `flow`: a dictionary of the keys of a Market."""
+    options = (
+        click.option("--flow", type=_ALL_FLOWS, default=flow, show_default=True, help=_FLOWS_ARE),
+        click.option(
+            "--properties",
+            metavar="NAME,...",
+            help="Give the flow market only these properties, or none. accounts: 2,000 cash and "
+            "margin accounts, chosen with a skew. instruments: 1,000, chosen with a skew. uuids: "
+            "as ClOrdIDs. parties: Parties and Text. drift: moving prices and deep books. "
+            "rejections: 3 % rejections and late cancels. gtd: 10 % of the orders. stops: 5 % "
+            "stops and brackets.  [default: all]",
+        ),
+        click.option(
+            "--clients",
+            type=click.IntRange(1, 2_000),
+            help="Sessions. With the flow market, 2000 gives each account its own; with the "
+            f"others, at most 64.  [default: {clients}, and 20 with the flow market]",
+        ),
+        click.option(
+            "--symbols",
+            type=click.IntRange(1, 10_000),
+            help=f"[default: {symbols}; with the flow market 1000, or 100 without the property "
+            "instruments]",
+        ),
+    )
+
+    def decorate(function: Any) -> Any:
+        @functools.wraps(function)
+        def run(**given: Any) -> Any:
+            chosen = {key: given.pop(key) for key in ("flow", "properties", "clients", "symbols")}
+            keys = _flow_keys(chosen, given, {"clients": clients, "symbols": symbols})
+            return function(flow=keys, **given)
+
+        return functools.reduce(lambda wrapped, option: option(wrapped), reversed(options), run)
+
+    return decorate
+
+
+def _flow_keys(chosen: Facts, others: Facts, defaults: Facts) -> Facts:
+    """Check the options of flow_options() against the others, and fill in their defaults."""
+    from replicated_exchange.harness.bench import market_flow
+    from replicated_exchange.harness.bench.load import CLIENTS_MAX
+
+    given = {key: value for key, value in chosen.items() if value is not None}
+    if chosen["flow"] != market_flow.MARKET:
+        if "properties" in given:
+            raise click.UsageError("--properties needs --flow market")
+        if given.get("clients", 0) > CLIENTS_MAX:
+            raise click.UsageError(f"more than {CLIENTS_MAX} clients need --flow market")
+        return defaults | given
+    if others.get("entry", "fix") != "fix" or others.get("fix_version", "FIX.4.4") != "FIX.4.4":
+        raise click.UsageError("the flow market uses FIX.4.4: leave out --entry and --fix-version")
+    known = [*map(str, market_flow.Property)]
+    text = given.pop("properties", "all")
+    names = {"all": known, "none": []}.get(text, text.split(","))
+    if unknown := [name for name in names if name not in known]:
+        raise click.UsageError(
+            f"there is no property {unknown[0]!r}. --properties takes all, none, or some of: "
+            + ",".join(known)
+        )
+    properties = frozenset(map(market_flow.Property, names))
+    has_many = market_flow.Property.INSTRUMENTS in properties
+    symbols = market_flow.INSTRUMENTS if has_many else market_flow.FEW_INSTRUMENTS
+    return {"clients": market_flow.SESSIONS, "symbols": symbols, "properties": properties} | given
 
 
 def market_options(function: Function) -> Function:
@@ -115,16 +196,6 @@ def market_options(function: Function) -> Function:
             type=_PROGRAM,
             callback=_installation,
             help=f"Measure {_PROGRAM_IS}.",
-        ),
-        click.option(
-            "--flow",
-            type=_FLOWS,
-            default="plain",
-            show_default=True,
-            help="plain: limit orders. self-trade: each with self-trade prevention. mixed: margin "
-            "accounts, price protection, market orders, post-only, self-trade prevention, "
-            "icebergs, stops and pegs. sweeps: plain, and one more member that ten times a second "
-            "trades 100 small orders with one.",
         ),
     ):
         function = option(function)
@@ -188,28 +259,28 @@ def _run(run: Run, title: str) -> Facts:
     is_flag=True,
     help="Also vary the number of open orders and instruments. This takes minutes.",
 )
-@click.option(
-    "--flow", type=_FLOWS, help="Measure only this flow of `exchange dev bench throughput`."
-)
+@flow_options(None, clients=8, symbols=100)
 @entry_option
 @fees_option
 @_number("--rules", RULES_VERSION, SHARED_RULES_VERSION, RULES_VERSION, "Version of the rules.")
 def engine(
-    messages: int, orders: int, spread: bool, flow: str | None, entry: str, fees: bool, rules: int
+    messages: int, orders: int, spread: bool, flow: Facts, entry: str, fees: bool, rules: int
 ) -> Facts:
     """Measure matching and the state machine alone.
 
     Reports the CPU time of one process, on a day with a moving midpoint and a depth that follows a
     power law. 15 % of the orders are IOC, 20 % are modified, and nearly all are canceled in the
     end. It then measures the flows of `exchange dev bench throughput`, with the commands that the
-    gateway of --entry makes, and the most expensive commands.
+    gateway of --entry makes, and the most expensive commands. With --flow, it measures only that
+    flow.
     """
     from replicated_exchange.harness.bench.engine import run_engine, run_flows
+    from replicated_exchange.harness.bench.load import Market
 
-    if flow is not None and spread:
+    if "flow" in flow and spread:
         raise click.UsageError("--spread measures the whole engine: leave out --flow")
-    if flow is not None:
-        return run_flows([flow], entry, messages, fees=fees, rules=rules)
+    if "flow" in flow:
+        return run_flows([Market(entry=entry, fees=fees, **flow)], messages, rules)
     if fees or rules != RULES_VERSION:
         option = "--fees" if fees else "--rules"
         raise click.UsageError(f"{option} needs a flow, such as --flow mixed")
@@ -345,18 +416,19 @@ def growth(orders: int) -> Run:
 @verb(bench, "sustained", "exchange dev bench sustained --first-rate 20000")
 @_number("--first-rate", 10_000, 100, 900_000, "The first rate to try, in requests per second.")
 @click.option("--program", type=_PROGRAM, callback=_installation, help=f"Measure {_PROGRAM_IS}.")
+@flow_options("mixed", clients=8, symbols=100)
 @json_option
-def sustained(first_rate: int, program: Path | None, as_json: bool) -> int:
+def sustained(first_rate: int, program: Path | None, flow: Facts, as_json: bool) -> int:
     """Find the rate that the default exchange sustains.
 
-    Sends the mixed flow over FIX to all processes of `exchange init`. A rate counts if the answers,
+    Sends a flow over FIX to all processes of `exchange init`. A rate counts if the answers,
     all records, the feed and the signers keep up with it through two checkpoints and a snapshot.
     Prints that rate, the latency at half of it, the bytes written per request, and the time that
     the host took away. It takes about a quarter of an hour.
     """
-    from replicated_exchange.harness.bench.sustained import headline, run_sustained
+    from replicated_exchange.harness.bench.sustained import MIXED, headline, run_sustained
 
-    facts = _run(run_sustained(first_rate, program), "sustained")
+    facts = _run(run_sustained(first_rate, program, load=replace(MIXED, **flow)), "sustained")
     if as_json:
         print_json(facts)
     elif not facts["problems"]:
@@ -367,8 +439,7 @@ def sustained(first_rate: int, program: Path | None, as_json: bool) -> int:
 
 
 @_measurement("throughput", "--entry ouch --rate 20000 --json")
-@_number("--clients", 4, 1, 64)
-@_number("--symbols", 8, 1, 100)
+@flow_options("plain", clients=4, symbols=8)
 @window_option
 @click.option(
     "--rate",
@@ -394,19 +465,20 @@ def sustained(first_rate: int, program: Path | None, as_json: bool) -> int:
 @tls_option
 @fix_options
 @market_options
-def throughput(warm_up: float, seconds: float | None, **options: Any) -> Run:
+def throughput(warm_up: float, seconds: float | None, flow: Facts, **options: Any) -> Run:
     """Measure throughput, or latency at a fixed rate.
 
     Each session keeps a window of unanswered requests full, unless there is a --rate: then requests
     go out when they are due, and times count from there. The requests are 50 % new orders, 35 %
-    cancels, 10 % replaces and 5 % orders that cross the market.
+    cancels, 10 % replaces and 5 % orders that cross the market. The sessions of the flow market
+    share the sum of their windows, of at most 32 sessions.
     """
     from replicated_exchange.harness.bench.throughput import Load, run_throughput
 
     if options["kill_leader"] and (options["snapshot"] or options["backup"]):
         raise click.UsageError("--snapshot and --backup need all nodes: leave out --kill-leader")
     seconds = seconds or (70.0 if options["whole"] else 8.0)  # the first checkpoint is due at 60 s
-    return run_throughput(Load(warm_up_s=warm_up, seconds=seconds, **options))
+    return run_throughput(Load(warm_up_s=warm_up, seconds=seconds, **flow, **options))
 
 
 @_measurement("partitions", "--only scaling --json")
@@ -432,26 +504,26 @@ def partitions(parts: tuple[str, ...], rounds: int, seconds: float) -> Run:
 
 
 @verb(bench, "guard", "exchange dev bench guard --flow mixed --json")
-@click.option("--flow", "flows", type=_FLOWS, multiple=True, help="Repeatable.  [default: all]")
+@click.option("--flow", "flows", type=_ALL_FLOWS, multiple=True, help="Repeatable.  [default: all]")
 @click.option("--program", type=_PROGRAM, callback=_installation, help=f"Measure {_PROGRAM_IS}.")
 @_spares
 @json_option
 def guard(flows: tuple[str, ...], program: Path | None, spares: bool, as_json: bool) -> int:
     """Detect performance regressions by counts, not times.
 
-    Runs each flow of `exchange dev bench throughput` over FIX and OUCH with a full window. Exit 1
+    Runs each flow of `exchange dev bench throughput` with a full window. Exit 1
     if the share of commands in Python, the waiting commands or the Python calls per request exceed
     their bounds, or if anything was lost, duplicated or unequal. The mixed flow also runs with all
     processes, against bounds on the largest burst of writes and on the bytes per request.
     """
     from replicated_exchange.harness.bench.disk_guard import DISK_BOUNDS
-    from replicated_exchange.harness.bench.guard import BOUNDS, run_guard
+    from replicated_exchange.harness.bench.guard import BOUNDS, MARKET_BOUNDS, run_guard
 
-    facts = _run(run_guard(flows or _FLOWS.choices, program, spares=spares), "guard")
+    facts = _run(run_guard(flows or _ALL_FLOWS.choices, program, spares=spares), "guard")
     if as_json:
         print_json(facts)
     else:
-        counts = {**facts["flows"], "bound": BOUNDS}
+        counts = {**facts["flows"], "bound": BOUNDS, "bound of market": MARKET_BOUNDS}
         rows = [[name, *(str(each[key]) for key in BOUNDS)] for name, each in counts.items()]
         print_table("guard", ["flow", *BOUNDS], rows)
         if disk := facts["disk"]:
@@ -468,6 +540,7 @@ def guard(flows: tuple[str, ...], program: Path | None, spares: bool, as_json: b
 @durability_option
 @tls_option
 @fix_options
+@cycle_option
 @market_options
 def latency(**options: Any) -> Run:
     """Measure order latency with one request in flight.
@@ -488,6 +561,7 @@ def latency(**options: Any) -> Run:
 @_number("--symbols", 8, 1, 100)
 @_number("--readers", 0, 0, 150)
 @durability_option
+@cycle_option
 @market_options
 def fanout(warm_up: float, **options: Any) -> Run:
     """Measure market data latency from commit to socket.
