@@ -224,7 +224,8 @@ class ConnectionAdmission(Generic[Session]):
         """Continue waiting password checks, and enforce the timeouts for logging on and closing."""
         self._passwords.on_time()
         logon_timeout_ns = self.settings.logon_timeout_s * NS_PER_SECOND
-        for connection in list(self.connections):
+        timed = [each for each in self.connections if each.closing_since_ns or each.session is None]
+        for connection in timed:
             if connection.closing_since_ns:
                 if now_ns - connection.closing_since_ns > CLOSE_TIMEOUT_S * NS_PER_SECOND:
                     connection.abort()

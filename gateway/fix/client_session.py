@@ -82,6 +82,13 @@ class Unanswered:
         count, _, last_seq, _ = self._runs[0]
         return last_seq - count + 1
 
+    def are_all_after(self, number: int) -> bool:
+        """Whether there are commands, and all of them have a higher number."""
+        if not self._runs:
+            return False
+        count, last_number, _, _ = self._runs[0]
+        return last_number - count >= number
+
     def seq_of(self, number: int) -> int:
         """The MsgSeqNum of a command; 0 if it is none of these."""
         runs = (run for run in self._runs if 0 <= run[1] - number < run[0])
@@ -146,7 +153,7 @@ class ClientSession:
     """
 
     __slots__ = (
-        "__dict__", "connection", "fix", "news_logon_seq", "notes", "opening", "store",
+        "__dict__", "connection", "fix", "news_logon_seq", "notes", "opening", "receipt", "store",
         "translator", "unanswered", "unprocessed_from", "waits",
     )  # fmt: skip
 

@@ -337,7 +337,7 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
 
     __slots__ = (
         "_audience", "_periods", "_report_templates", "_stalled", "_waiting", "counters",
-        "sessions",
+        "receipt_ns", "sessions",
     )  # fmt: skip
 
     clients_field = "sessions"
@@ -903,9 +903,11 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
             self._on_events(session, events, 0, batch.time_ns, now_ns)
         self.last_event_seq = batch.last_event_seq
         for session in list(self._waiting):
-            touched[session] = None
-            if not session.waits or session.opening is not None:
-                self._on_answered(session, batch.answered, now_ns)
+            is_opening = session.opening is not None
+            if is_opening or not session.unanswered.are_all_after(batch.answered):
+                touched[session] = None
+                if is_opening or not session.waits:
+                    self._on_answered(session, batch.answered, now_ns)
         for session in touched:
             self._flush(session, now_ns)
         if self._stalled:
@@ -1072,6 +1074,7 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
                 text = "A new trading day starts; log on again with MsgSeqNum(34) 1"
                 self._restart_numbers(session, text, period_s, now_ns)
 
+    @native.twin
     def _on_time_of(self, session: ClientSession, connection: Connection, now_ns: int) -> None:
         fix = session.fix
         if connection.is_reading_paused:

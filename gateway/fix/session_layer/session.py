@@ -234,7 +234,7 @@ class _InboundGap:
     last number requested.
     """
 
-    __slots__ = ("__dict__", "highest")
+    __slots__ = ("__dict__", "asked_through", "has_logout", "highest")
 
     def __init__(self, max_early: int) -> None:
         self.early: dict[int, _Early] = {}
@@ -302,8 +302,8 @@ class FixSession:
     __slots__ = (
         "__dict__", "_cancel_limit", "_frames", "_gap", "_is_logged_on", "_last_received_ns",
         "_last_sent_ns", "_limit", "_new_count", "_piece_count", "_resends", "_sent_through",
-        "_test_sent_ns", "_tolerance_ns", "_traffic", "encoder", "is_behind", "next_in", "peer",
-        "state",
+        "_test_sent_ns", "_tolerance_ns", "_traffic", "encoder", "heartbeat_ns", "is_behind",
+        "next_in", "peer", "state",
     )  # fmt: skip
 
     def __init__(
@@ -350,7 +350,7 @@ class FixSession:
         self._limits = {kind: RateLimit(max_messages_per_s) for kind in _COUNTED_APART}
         self._cancel_limit = self._limits[CANCEL]
         self._ignored: LimitIgnored | None = None
-        self._heartbeat_ns = 0
+        self.heartbeat_ns = 0
         self._last_sent_ns = 0
         self._last_received_ns = 0
         self._test_sent_ns = 0  # 0: no TestRequest of ours is open
@@ -547,7 +547,7 @@ class FixSession:
         the acceptor requests earlier ones."""
         self.disconnected()
         self._has_said_logout = False
-        self._heartbeat_ns = heartbeat_s * NS_PER_SECOND
+        self.heartbeat_ns = heartbeat_s * NS_PER_SECOND
         self._send(LOGON, [(98, 0), (108, heartbeat_s), *fields], now_ns)
         self._sent_through = self.next_out - 2
         self.state = SessionState.OPENING
@@ -602,7 +602,7 @@ class FixSession:
         if not 1 <= expected <= answer_seq:
             text = f"NextExpectedMsgSeqNum(789) {expected} is not between 1 and {answer_seq}"
             return self.logout(f"{text}, the number of our next message", now_ns)
-        self._heartbeat_ns = int(logon.get(108) or 0) * NS_PER_SECOND
+        self.heartbeat_ns = int(logon.get(108) or 0) * NS_PER_SECOND
         has_gap = self._become_active(logon, seq, now_ns)
         if is_answer_stored:
             self._last_sent_ns = now_ns
@@ -986,15 +986,15 @@ class FixSession:
             return None
         if self._is_acceptor and (ended := self._end_for_gap(now_ns)):
             return ended
-        timeout_ns = self._heartbeat_ns * 6 // 5
+        timeout_ns = self.heartbeat_ns * 6 // 5
         if self._test_sent_ns:
             if now_ns - self._test_sent_ns >= timeout_ns:
                 return self.turn_away("the client did not answer a TestRequest")
         elif now_ns - self._last_received_ns >= timeout_ns:
             self.send_test_request(now_ns)
-        if self._gap.is_overdue(self.next_in, now_ns, self._heartbeat_ns):
+        if self._gap.is_overdue(self.next_in, now_ns, self.heartbeat_ns):
             self._ask_for_gap(now_ns)
-        if now_ns - self._last_sent_ns >= self._heartbeat_ns:
+        if now_ns - self._last_sent_ns >= self.heartbeat_ns:
             self.send_heartbeat(now_ns)
         return None
 

@@ -204,6 +204,15 @@ static wide remove_answered(Ref unanswered, wide answered)
     return first_received_ns;
 }
 
+/* Unanswered.are_all_after */
+static bool are_all_after(Ref unanswered, wide number)
+{
+    if (!HAS(unanswered, count))
+        return false;
+    Ref run = item_at(GET(unanswered, _runs), 0);
+    return int_of(item_at(run, RUN_LAST_NUMBER)) - int_of(item_at(run, RUN_COUNT)) >= number;
+}
+
 /* For a session that is not being opened. */
 static bool on_answered(Ref entry, const Ref *values)
 {
@@ -238,8 +247,11 @@ static bool on_batch(Ref entry, const Ref *values)
     PUT(entry, last_event_seq, item_at(batch, BATCH_LAST_EVENT_SEQ).object);
     Ref waiting = CALL(GET(entry, _waiting), copy), answered = item_at(batch, BATCH_ANSWERED);
     for (Py_ssize_t at = 0; next_item(waiting, &at, &session, &own);) {
+        bool is_opening = !is_none(GET(session, opening));
+        if (!is_opening && are_all_after(GET(session, unanswered), int_of(answered)))
+            continue;
         add_key(touched, session.object);
-        if (!HAS(session, waits) || !is_none(GET(session, opening)))
+        if (is_opening || !HAS(session, waits))
             CALL(entry, _on_answered, session.object, answered.object, now.object);
     }
     for (Py_ssize_t at = 0; next_item(touched, &at, &session, &own);)
@@ -324,12 +336,49 @@ static bool flush_connection(Ref connection, const Ref *values)
     return true;
 }
 
+/* --- time ------------------------------------------------------------------------------------- */
+
+/* Whether FixSession.on_time has nothing to do in an active session. */
+static bool is_in_time(Ref fix, wide now_ns)
+{
+    Ref gap = GET(fix, _gap);
+    wide next_in = GET_INT(fix, next_in), heartbeat_ns = GET_INT(fix, heartbeat_ns);
+    return next_in > GET_INT(gap, highest) && next_in > GET_INT(gap, asked_through) &&
+           !HAS(gap, has_logout) && !HAS(fix, _test_sent_ns) &&
+           5 * (now_ns - GET_INT(fix, _last_received_ns) + 1) <= 6 * heartbeat_ns &&
+           now_ns - GET_INT(fix, _last_sent_ns) < heartbeat_ns;
+}
+
+static bool may_need_receipt(Ref entry, Ref session, wide now_ns)
+{
+    Ref receipt = GET(session, receipt), store = GET(session, store);
+    wide every_ns = GET_INT(entry, receipt_ns);
+    return every_ns > 0 && now_ns - GET_INT(receipt, asked_ns) >= every_ns &&
+           (HAS(receipt, is_owed) || GET_INT(store, last_event_seq) > GET_INT(receipt, event_seq) ||
+            HAS(store, further) || HAS(receipt, further));
+}
+
+/* For an active session in which nothing is due. */
+static bool on_time_of(Ref entry, const Ref *values)
+{
+    Ref session = values[0], fix = GET(session, fix);
+    wide now_ns = int_of(values[2]);
+    wide backlog = GET_INT(GET(session, store), next_out) - 1 - GET_INT(fix, _sent_through);
+    if (!is_named(GET(fix, state), "active") || HAS(values[1], is_reading_paused) ||
+        backlog > GET_INT(GET(entry, settings), max_backlog_messages) || !is_in_time(fix, now_ns) ||
+        may_need_receipt(entry, session, now_ns))
+        return false;
+    CALL(entry, _flush, session.object, values[2].object);
+    return true;
+}
+
 const TwinEntry fix_twins[] = {
     {"gateway.fix.connection.Connection.data_received", data_received, 1},
     {"gateway.fix.order_entry.OrderEntry.on_batch", on_batch, 1},
     {"gateway.fix.order_entry.OrderEntry._report_frequent", report_frequent, 5},
     {"gateway.fix.order_entry.OrderEntry._on_answered", on_answered, 3},
     {"gateway.fix.order_entry.OrderEntry._flush", flush_session, 2},
+    {"gateway.fix.order_entry.OrderEntry._on_time_of", on_time_of, 3},
     {"gateway.fix.session_layer.store.SessionStore.flush", flush_store, 0},
     {"gateway.fix.connection.Connection.flush", flush_connection, 1},
     {0},

@@ -9,9 +9,10 @@ from random import Random
 from uuid import UUID
 
 import pytest
+from client_twins import python_calls
 from fix_damage import report_damaged_events, translate_mutated_requests
 from fix_random import RandomClient, damaged, frame
-from fix_twins import OUCH_USER, RandomRun, Twins
+from fix_twins import OUCH_USER, RandomRun, Twins, core_used
 from support.fake_cluster import START_NS, as_the_client_has_them
 from support.seeds import seeds
 
@@ -26,7 +27,12 @@ from replicated_exchange.gateway.fix.session_layer.store import SessionStore, St
 from replicated_exchange.oms.commands import CommandKind
 from replicated_exchange.oms.events import EventKind, RejectReason
 from replicated_exchange.oms.price import format_price
-from replicated_exchange.protocols.fix import FixEncoder, format_utc_timestamp
+from replicated_exchange.protocols.fix import (
+    NS_PER_SECOND,
+    FixEncoder,
+    format_utc_timestamp,
+    parse_message,
+)
 from replicated_exchange.protocols.fix_dictionary import VERSIONS
 
 pytestmark = pytest.mark.skipif(not native.IS_COMPILED, reason=native.WHY_NOT)
@@ -274,6 +280,55 @@ def test_the_price_bands_of_all_instruments_share_one_template():
         assert f"the price band 0.{low:04}".rstrip("0").encode() in found
         assert f" to {low}.00: check".encode() in found
     assert len(templates) == 2  # the key of its form, and that of its codes
+
+
+def test_a_tick_runs_no_python_for_a_session_in_which_nothing_is_due(tmp_path):
+    twins, _ = logged_on(tmp_path)
+    gateway = twins.core.gateways[0]
+    gateway.on_time()
+    assert "OrderEntry._on_time_of" not in python_calls(gateway.on_time)
+    twins.core.now_ns += 30 * NS_PER_SECOND
+    assert "OrderEntry._on_time_of" in python_calls(gateway.on_time)
+    twins.core.close()
+    twins.reference.close()
+
+
+@pytest.mark.parametrize(
+    ("receipt_s", "has_gap", "sent"),
+    [(0, False, "A801"), (5, False, "A81111111"), (0, True, "A822")],
+)
+def test_the_timers_of_a_session_expire_in_the_same_nanosecond(tmp_path, receipt_s, has_gap, sent):
+    twins, client = logged_on(tmp_path)
+    for side in (twins.core, twins.reference):
+        side.gateways[0].receipt_ns = receipt_s * NS_PER_SECOND
+    twins.send("CLIENT1", [order(client, 2)])
+    twins.run()
+    twins.send("CLIENT1", [order(client, 5)] if has_gap else [])
+    for _ in range(75):
+        twins.advance(NS_PER_SECOND - 1, 1)
+        twins.advance(1, 1)
+    session = twins.core.session("CLIENT1")
+    stored = session.store.read_sent(1, session.store.next_out - 1)
+    assert "".join(parse_message(each.frame).msg_type for each in stored).startswith(sent)
+    assert session.fix.state == "disconnected"
+    twins.finish()
+
+
+def test_a_batch_does_not_visit_a_session_whose_commands_it_leaves_unanswered(tmp_path):
+    twins, one = logged_on(tmp_path)
+    other = RandomClient(Random(1), 2, "FIX.4.4")
+    twins.connect("CLIENT2")
+    twins.send("CLIENT2", [frame(other.logon(1, START_NS))])
+    twins.run()
+    twins.send("CLIENT1", [order(one, 2)])
+    twins.send("CLIENT2", [order(other, 2)])
+    with core_used(False):
+        assert python_calls(twins.reference.run, 1).count("OrderEntry._on_answered") == 1
+    twins.core.run(1)
+    assert [twins.core.session(name).unanswered.count for name in ("CLIENT1", "CLIENT2")] == [0, 1]
+    twins.run()
+    assert twins.core.session("CLIENT2").store.received_through == 2
+    twins.finish()
 
 
 def test_a_backlog_is_not_sent_from_a_damaged_store(tmp_path):
