@@ -17,11 +17,17 @@ from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.machine.garbage import ConnectionGc
 from replicated_exchange.cluster.server import bugs
 from replicated_exchange.cluster.server.connection_slots import ConnectionSlots
+from replicated_exchange.cluster.server.direct_requests import (
+    DIRECT,
+    DirectRequests,
+    DirectRoutes,
+    Observer,
+    Shared,
+)
 from replicated_exchange.cluster.server.http_library import AppRunner, aiohttp, web
 from replicated_exchange.cluster.server.known_hosts import KnownHosts
 from replicated_exchange.cluster.server.limited_log import LimitedLog, LimitedRecords
 from replicated_exchange.cluster.server.reader_share import MAX_WAITING, ReaderShare, TooManyReaders
-from replicated_exchange.cluster.server.repeated_requests import RepeatedRequests, Reply, reply_of
 from replicated_exchange.cluster.settings import HTTP_IDLE_S, Address
 
 CONNECTIONS_MAX: Final = 200
@@ -41,8 +47,6 @@ _Handler = Callable[[web.Request], Awaitable[web.StreamResponse]]
 _Protocol = web.RequestHandler
 ErrorPage = Callable[[web.BaseRequest, web.HTTPError], web.StreamResponse]
 """Turns an error into an answer in the format of an application."""
-Observer = Callable[[web.BaseRequest, web.StreamResponse | None, float], None]
-"""Gets a request, its answer if there is one, and the seconds that it has taken."""
 
 logger = system.logger(__name__)
 _of_strangers = LimitedLog(logger)
@@ -126,7 +130,7 @@ class HttpServer:
         observer: Observer | None = None,
     ) -> None:
         """`names` are host names under which requests are answered: see KnownHosts. `observer`
-        learns the end of each request that does not go to a Repeat."""
+        learns the end of each request."""
         self._observer = observer
         self._hosts = KnownHosts(names)
         self._error_page = error_page
@@ -146,12 +150,13 @@ class HttpServer:
             timeout_ceil_threshold=float("inf"),
         )
         self._server: asyncio.Server | None = None
-        self._connections: dict[asyncio.Protocol, RepeatedRequests] = {}
+        self._connections: dict[asyncio.Protocol, DirectRequests] = {}
         """By aiohttp's protocol."""
-        self._repeats: set[asyncio.Task[None]] = set()
+        assert not (DIRECT in application and application.middlewares), "see DIRECT"
+        routes = application.get(DIRECT) or DirectRoutes()
+        self._direct = Shared(routes, self._hosts, self._on_failed_handler, observer)
         self._busy: dict[asyncio.Protocol, web.BaseRequest] = {}
         """The requests that aiohttp is answering, including WebSockets."""
-        self._is_draining = False
         self._gc = ConnectionGc(self._connections)
 
     async def start(self, bind: Address | socket.socket) -> None:
@@ -186,7 +191,7 @@ class HttpServer:
             response = await self._handle(handler, request)
         finally:
             del self._busy[request.protocol]
-        if self._is_draining:
+        if self._direct.is_draining:
             response.force_close()
         connection.on_answer(cast(web.Request, request), response)
         return response
@@ -225,22 +230,20 @@ class HttpServer:
                     transport.abort()
             return self._error_page(request, HandlerFailed())
 
-    def _on_failed_repeat(self, request: web.Request, error: Exception) -> Reply:
+    def _on_failed_handler(self, request: web.Request, error: Exception) -> web.StreamResponse:
         bugs.report(error, f"{request.method} {request.path!a:.200} failed")
-        return reply_of(self._error_page(request, HandlerFailed()))
+        return self._error_page(request, HandlerFailed())
 
     async def drain(self, timeout_s: float) -> None:
         """End each connection with its next answer, and return when only WebSockets remain or the
         time is over. A client that finds its connection closed cannot know whether its request has
         arrived, so one is closed without an answer only after a silence."""
-        self._is_draining = True
-        for requests in self._connections.values():
-            requests.forget()
+        self._direct.is_draining = True
         loop = asyncio.get_running_loop()
         end_s, quiet_s = loop.time() + timeout_s, loop.time() + _QUIET_S
         while (now_s := loop.time()) < end_s:
             sockets = sum("Upgrade" in request.headers for request in self._busy.values())
-            if self._repeats or len(self._busy) > sockets:
+            if self._direct.tasks or len(self._busy) > sockets:
                 quiet_s = now_s + _QUIET_S
             elif now_s >= quiet_s or len(self._connections) == sockets:
                 break
@@ -253,10 +256,10 @@ class HttpServer:
         """Stop listening, and end all connections."""
         if self._server is not None:
             self._server.close()
-        if self._repeats:
-            await asyncio.wait(self._repeats, timeout=_CLOSE_S)
+        if self._direct.tasks:
+            await asyncio.wait(self._direct.tasks, timeout=_CLOSE_S)
         await self._runner.cleanup()
-        for task in self._repeats:
+        for task in self._direct.tasks:
             task.cancel()
 
     @property
@@ -274,18 +277,16 @@ class HttpServer:
         assert self._runner.server is not None, "setup() makes it"
         return HttpConnection(self, self._runner.server())
 
-    def enter(self, transport: asyncio.Transport, inner: _Protocol) -> RepeatedRequests:
+    def enter(self, transport: asyncio.Transport, inner: _Protocol) -> DirectRequests:
         """Register a connection that has begun."""
-        requests = RepeatedRequests(transport, inner, self._repeats, self._on_failed_repeat)
+        requests = DirectRequests(transport, inner, self._direct)
         self._connections[inner] = requests
         self._gc.on_connection()
         return requests
 
     def leave(self, inner: _Protocol) -> None:
         """Forget a connection that has ended."""
-        abandoned = self._connections.pop(inner).close()
-        if abandoned is not None and self._observer is not None:
-            self._observer(abandoned, None, 0)
+        self._connections.pop(inner).close()
 
 
 class HttpConnection(asyncio.Protocol):
@@ -295,7 +296,7 @@ class HttpConnection(asyncio.Protocol):
         self._server = server
         self._inner = inner
         self._transport: asyncio.Transport | None = None
-        self._requests: RepeatedRequests
+        self._requests: DirectRequests
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         # uvloop's transports are no subclasses of asyncio's

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from contextlib import suppress
+from functools import lru_cache
 from ipaddress import ip_address
 from urllib.parse import urlsplit
 
@@ -24,11 +25,8 @@ class KnownHosts:
 
     def refusal(self, header: str) -> str | None:
         """Return the reason to refuse a request with this Host header, or None."""
-        host = _host_of(header)
-        if "." not in host or host in self._names:
-            return None
-        with suppress(ValueError):
-            ip_address(host.removeprefix("[").removesuffix("]"))
+        host = _domain_in(header)
+        if not host or host in self._names:
             return None
         return (
             f"This server does not answer to the name {host[:_SHOWN_MAX]!a}. Behind a proxy, set "
@@ -52,6 +50,16 @@ def is_protected(url: str) -> bool:
     except ValueError:
         return False
     return is_whole and (parts.scheme == "https" or (parts.scheme == "http" and is_loopback))
+
+
+@lru_cache(maxsize=64)
+def _domain_in(header: str) -> str:
+    """The host of a Host header if it is a name with a dot, otherwise ""."""
+    host = _host_of(header)
+    with suppress(ValueError):
+        ip_address(host.removeprefix("[").removesuffix("]"))
+        return ""
+    return host if "." in host else ""
 
 
 def _host_of(header: str) -> str:

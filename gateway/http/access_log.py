@@ -17,6 +17,7 @@ from typing import Final
 import msgspec
 
 from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.server.direct_requests import Response
 from replicated_exchange.cluster.server.http_library import web
 from replicated_exchange.cluster.server.limited_log import LimitedLog
 from replicated_exchange.cluster.server.websockets import Socket
@@ -87,10 +88,21 @@ class Line(msgspec.Struct, omit_defaults=True, gc=False):
 class Note:
     """The facts about a request that only its handler knows."""
 
-    __slots__ = ("claimed", "close_code", "code", "head", "identity", "key_id", "log", "order")
+    __slots__ = (
+        "claimed",
+        "close_code",
+        "code",
+        "head",
+        "identity",
+        "key_id",
+        "log",
+        "order",
+        "route",
+    )
 
-    def __init__(self, log: AccessLog | None = None) -> None:
+    def __init__(self, log: AccessLog | None = None, route: str = "") -> None:
         self.log = log
+        self.route = route
         self.identity: Identity | None = None
         self.claimed = ""
         """The user whom wrong credentials name. Any other text could be a misplaced password."""
@@ -99,7 +111,7 @@ class Note:
         self.code = self.close_code = 0
         self.order = ""
         self.head: tuple[str, str, str, str] | None = None
-        """Address, method, route and path, which requests with the same head share."""
+        """Address, method, route and path, which the messages of a WebSocket share."""
 
 
 NOTE: Final = web.RequestKey[Note]("note")
@@ -187,16 +199,14 @@ class AccessLog:
     # --- lines ---
 
     def on_answer(
-        self, request: web.BaseRequest, response: web.StreamResponse | None, duration_s: float
+        self, request: web.BaseRequest, response: Response | None, duration_s: float
     ) -> None:
         """The Observer of the HTTP server. Files of the page and probes count only if they fail."""
         note, status = request.get(NOTE), 0 if response is None else response.status
         if note is None and 0 < status < 400:
             return
         note = note or Note()
-        if response is None:  # the note may be that of an earlier request with this head
-            note.code, note.order = 0, ""
-        else:
+        if isinstance(response, web.StreamResponse):
             note.code = response.get(CODE, note.code)
             note.identity = response.get(LOGIN, note.identity)
         if isinstance(response, Socket):
@@ -215,7 +225,7 @@ class AccessLog:
     ) -> None:
         """Queue the line of a request. `status` is 0 if there is no answer."""
         if note.head is None:
-            note.head = self._head_of(request)
+            note.head = self._head_of(request, note.route)
         line = Line(
             *(VERSION, moment(system.time_ns()), self._process, event, None, *note.head),
             *(status, note.code, note.order, round(duration_s * 1e6)),
@@ -238,17 +248,16 @@ class AccessLog:
             is_limited = is_limited and is_answer and note.code not in _BEFORE_THE_LIMIT
         self._put(USERS if is_limited else OTHERS, line)
 
-    def _head_of(self, request: web.BaseRequest) -> tuple[str, str, str, str]:
+    def _head_of(self, request: web.BaseRequest, route: str) -> tuple[str, str, str, str]:
         assert isinstance(request, web.Request), "an application makes the requests"
         if request.method == _UNREADABLE and not request.headers:
             return connected(request), "", "", ""
         address = self._proxy.client(request)
-        resource = request.match_info.route.resource if NOTE in request else None
         path = "/".join(map(_harmless, request.path.split("/")[:_SEGMENTS_MAX]))
         query = request.query if request.query_string else {}
         if known := [f"{name}={_harmless(query[name])}" for name in _PARAMETERS if name in query]:
             path += f"?{'&'.join(known)}"
-        return address, _harmless(request.method), resource.canonical if resource else "", path
+        return address, _harmless(request.method), route, path
 
     def _put(self, series: str, line: Line) -> None:
         queued = self._queued[series]

@@ -16,8 +16,14 @@ from typing import Any, Final, NamedTuple
 import msgspec
 
 from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.server.direct_requests import (
+    DIRECT,
+    Direct,
+    DirectRoutes,
+    Reply,
+    Response,
+)
 from replicated_exchange.cluster.server.http_library import web
-from replicated_exchange.cluster.server.repeated_requests import REPEAT, Reply, reply_of
 from replicated_exchange.gateway.http.access_log import CODE, NOTE, AccessLog, Note
 from replicated_exchange.gateway.http.authentication import (
     KEY_HEADER,
@@ -98,7 +104,8 @@ class Call(NamedTuple):
     body: Any
     query: Any
     parts: dict[str, str] | None = None
-    """Of a message on a WebSocket, whose `request` is the handshake: the parts of the path."""
+    """The parts of the path, unless aiohttp's router has found them. The `request` of a message on
+    a WebSocket is the handshake."""
 
     def path(self, name: str) -> str:
         """A part of the path."""
@@ -127,8 +134,8 @@ class Route(NamedTuple):
     is_oauth: bool = False
     """The body is an HTML form instead of JSON, and errors follow RFC 6749, 5.2."""
     is_frequent: bool = False
-    """Further requests with the same head are answered without aiohttp. The route has a JSON body
-    and no query, and its handler returns a value and uses only the head of Call.request."""
+    """Plain requests bypass aiohttp's server (cluster/server/direct_requests.py). The route has no
+    query, and its handler returns a value."""
     media_types: tuple[str, ...] = ()
     """Those of a download, which the handler sends itself."""
     is_signed: bool = False
@@ -182,12 +189,18 @@ class Endpoints:
     def register(self, application: web.Application, routes: Sequence[Route]) -> None:
         """Add routes to an application. HEAD is answered like GET, except for WebSockets."""
         for route in routes:
-            serve = self._serving(route)
+            respond = self._responding(route)
+            if route.is_frequent:
+                assert route.query is None, "a direct request has no query"
+                application.setdefault(DIRECT, DirectRoutes()).add(
+                    route.method, route.path, respond
+                )
+            serve = partial(_serve, respond)
             _add(application, route.method, route.path, serve, route.access)
             if route.method == "GET" and route.status != 101:
                 _add(application, "HEAD", route.path, serve, route.access)
 
-    def _serving(self, route: Route) -> _Serve:
+    def _responding(self, route: Route) -> Direct:
         decode: Callable[[bytes], Any] | None = None
         if route.body is not None:
             decode = partial(form, route.body) if route.is_oauth else json_decoder(route.body)
@@ -197,77 +210,51 @@ class Endpoints:
         is_strict = route.method != "GET" and not route.is_oauth  # RFC 6749, 3.2
         is_read = route.method == "GET" and route.answer is not None and route.status != 101
 
-        async def recorded_repeat(request: web.Request, body: bytes) -> Reply:
-            assert log is not None, "only a process with a log uses this"
-            note, started_s, status = request[NOTE], system.monotonic(), 0
-            note.code, note.order = 0, ""
-            try:
-                reply = await repeat(request, body)
-                status = reply.status
-            except Exception:
-                status, note.code = 503, int(Code.FAILED)
-                raise
-            finally:
-                log.record(request, note, status, system.monotonic() - started_s)
-            return reply
-
-        async def repeat(request: web.Request, body: bytes) -> Reply:
-            assert decode is not None, "a frequent route has a body"
-            ARRIVED_S.set(system.monotonic())
-            TRANSPORT.set(request.transport)
+        async def respond(
+            request: web.Request, parts: dict[str, str], data: bytes | None
+        ) -> Response:
+            """`data` is the body, if it was read already."""
             counters.requests += 1
             headers = {"Cache-Control": "no-store"}
-            note = request[NOTE]
-            try:
-                identity = self.admit(identify(request, note), route.access, headers)
-                found = await route.handler(Call(identity, request, decode(body), None))
-                note.order = _order_in(found)
-            except ApiError as error:
-                counters.errors += 1
-                note.code, note.order = int(error.code), error.problem.orderId
-                return reply_of(problem_response(error, headers))
-            headers["Exchange-Sequence"] = str(self._last_seq())
-            headers["Content-Type"] = JSON
-            if not isinstance(found, Answer):
-                return Reply(route.status, headers, _encode(found))
-            return Reply(found.status, headers | found.headers, _encode(found.value))
-
-        async def serve(request: web.Request) -> web.StreamResponse:
-            counters.requests += 1
-            headers = {"Cache-Control": "no-store"}
-            note = request[NOTE] = Note(log)
+            note = request[NOTE] = Note(log, route.path)
             try:
                 identity = self.admit(identify(request, note), route.access, headers)
                 if "Exchange-Sequence" in request.headers:
                     await self._wait_for_event(request.headers["Exchange-Sequence"])
-                if is_strict:
+                if is_strict and (data is None or (data and decode is None)):
                     await refuse_undefined(request, route.query, has_body=decode is not None)
-                body = None if decode is None else decode(await read_body(request))
+                body = None
+                if decode is not None:
+                    body = decode(await read_body(request) if data is None else data)
                 query = None if route.query is None else parameters(route.query, request)
-                if route.is_frequent and "Exchange-Sequence" not in request.headers:
-                    request[REPEAT] = repeat if log is None else recorded_repeat
                 ARRIVED_S.set(arrived_s := system.monotonic())
                 TRANSPORT.set(request.transport)
                 try:
-                    found = await route.handler(Call(identity, request, body, query))
+                    found = await route.handler(Call(identity, request, body, query, parts))
                 finally:
                     if is_read:
                         self._observe_read_s(system.monotonic() - arrived_s)
-                note.order = _order_in(found)
             except ApiError as error:
                 counters.errors += 1
                 note.order = error.problem.orderId
                 return problem_response(error.for_oauth() if route.is_oauth else error, headers)
             headers["Exchange-Sequence"] = str(self._last_seq())
-            if isinstance(found, web.StreamResponse):
+            status = route.status
+            if isinstance(found, Answer):
+                headers |= found.headers
+                found, status = found.value, found.status
+            elif isinstance(found, web.StreamResponse):
                 if not found.prepared:
                     found.headers.update(headers)
                 return found
-            if isinstance(found, Answer):
-                return json_response(found.value, found.status, headers | found.headers)
-            return json_response(found, route.status, headers)
+            if log is not None:
+                note.order = _order_in(found)
+            if status == 204:
+                return Reply(status, headers, b"")
+            headers["Content-Type"] = JSON
+            return Reply(status, headers, _encode(found))
 
-        return serve
+        return respond
 
     def admit_again(self, identity: Identity, access: Access, headers: dict[str, str]) -> Identity:
         """`admit` for a message on an open WebSocket, whose credentials may have ended."""
@@ -276,10 +263,10 @@ class Endpoints:
         return self.admit(self._authentication.renewed(identity), access, headers)
 
     def _identify(self, request: web.Request, note: Note) -> Identity | None:
-        note.identity = None  # of an earlier request with this head
         note.identity = identity = self._authentication.identify(request)
-        note.key_id = key_id = "" if identity else request.headers.get(KEY_HEADER, "")
-        note.claimed = self._authentication.owner_of(key_id) if key_id else ""
+        if identity is None:
+            note.key_id = request.headers.get(KEY_HEADER, "")
+            note.claimed = self._authentication.owner_of(note.key_id)
         return identity
 
     def admit(self, identity: Identity | None, access: Access, headers: dict[str, str]) -> Identity:
@@ -333,10 +320,17 @@ class Endpoints:
         return int(self._last_seq()) >= int(text)
 
 
-def _order_in(found: Any) -> str:
+async def _serve(respond: Direct, request: web.Request) -> web.StreamResponse:
+    """Answer a request that has passed aiohttp's router."""
+    found = await respond(request, {}, None)
+    if not isinstance(found, Reply):
+        return found
+    return web.Response(body=found.body or None, status=found.status, headers=found.headers)
+
+
+def _order_in(value: Any) -> str:
     """The order that an answer describes, as `exchange orders` finds it. The ids of Alpaca's
     interface are not those of the exchange."""
-    value = found.value if isinstance(found, Answer) else found
     name = (
         value.get("client_order_id") if isinstance(value, dict) else getattr(value, "orderId", "")
     )

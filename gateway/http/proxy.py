@@ -75,7 +75,12 @@ class Proxy:
 
 def connected(request: web.Request) -> str:
     """The protocol remembers the address of a client that has left at once."""
-    return ":".join(map(str, (request.protocol.peername or ())[:2]))
+    return peer_text(request.protocol.peername)
+
+
+def peer_text(peername: Sequence[object] | None) -> str:
+    """The address of a socket's peer as host:port."""
+    return ":".join(map(str, (peername or ())[:2]))
 
 
 def client_address(peer: str, forwarded: Sequence[str], trusted: tuple[Network, ...]) -> str:

@@ -2,27 +2,30 @@
 
 from __future__ import annotations
 
-from typing import Final
+from functools import lru_cache
+from typing import Any, Final
 
-from replicated_exchange.cluster.server.http_library import web
 from replicated_exchange.gateway.http.endpoint import Call
-from replicated_exchange.gateway.http.proxy import Proxy
+from replicated_exchange.gateway.http.proxy import Proxy, client_address, peer_text
 from replicated_exchange.oms.sources import Source
 
-_MEMO: Final = web.RequestKey[bytes]("source_memo")
+_REMEMBERED_MAX: Final = 4_096
 
 
 class OrderSources:
     """Makes the memos of one gateway's orders."""
 
     def __init__(self, gateway_id: str, proxy: Proxy) -> None:
-        self._gateway_id, self._proxy = gateway_id, proxy
+        self._gateway_id = gateway_id
+        self._trusted = proxy.trusted
+        self._memo = lru_cache(_REMEMBERED_MAX)(self._new_memo)
 
     def memo(self, call: Call) -> bytes:
-        """Requests that repeat a head on one connection share the object, and so the memo."""
+        """The memo of an order that this request enters."""
         request = call.request
-        memo = request.get(_MEMO)
-        if memo is None:
-            source = Source(self._gateway_id, self._proxy.client(request), call.identity.user.name)
-            memo = request[_MEMO] = source.memo()
-        return memo
+        forwarded = request.headers.getall("X-Forwarded-For", ()) if self._trusted else ()
+        return self._memo(call.identity.user.name, request.protocol.peername, *forwarded)
+
+    def _new_memo(self, user: str, peername: Any, *forwarded: str) -> bytes:
+        address = client_address(peer_text(peername), forwarded, self._trusted)
+        return Source(self._gateway_id, address, user).memo()

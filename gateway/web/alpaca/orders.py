@@ -127,8 +127,16 @@ class OrderHandlers:
                 query=NestedQuery,
                 answer=Json,
             ),
-            Route("PATCH", one, self.replace, "Replace an order", trader, Replacement, answer=Json),
-            Route("DELETE", one, self.cancel, "Cancel an order", trader, status=204),
+            Route(
+                *("PATCH", one, self.replace, "Replace an order", trader, Replacement),
+                answer=Json,
+                is_frequent=True,
+            ),
+            Route(
+                *("DELETE", one, self.cancel, "Cancel an order", trader),
+                status=204,
+                is_frequent=True,
+            ),
         ]
 
     async def enter(self, call: Call) -> Json:

@@ -140,11 +140,13 @@ class OrderHandlers:
                 body=OrderChange,
                 answer=OrderAnswer,
                 other_statuses=_PENDING_STATUS,
+                is_frequent=True,
             ),
             Route(
                 *("DELETE", f"{path}/{{orderId}}", self.cancel, "Cancel an order", trader),
                 answer=OrderAnswer,
                 other_statuses=_PENDING_STATUS,
+                is_frequent=True,
             ),
         ]
 

@@ -170,7 +170,7 @@ async def test_the_wait_in_the_socket_of_a_stalled_gateway_counts(tmp_path):
             return [len(waits[name]) for name in GATEWAYS] == [count] * 3
 
         waits = defaultdict(list)
-        for number in (1, 2):  # the web gateway has a shorter way for a repeated request
+        for number in (1, 2):  # the first request of a connection, and a further one
             for name in GATEWAYS:
                 exchange.signal(name, signal.SIGSTOP)
             fix.send("D", new_order_single(f"o{number}", "AAPL", 1, 1, "99.00"))

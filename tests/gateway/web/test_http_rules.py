@@ -266,8 +266,6 @@ async def test_a_wrong_choice_is_answered_with_the_allowed_values(
 async def test_each_order_of_one_connection_is_checked_like_the_first(
     site: Site, path: str, order: dict, status: int
 ) -> None:
-    """All requests have the same head, so only the first goes through aiohttp."""
-
     lab = site.lab
     key = await lab.add_user(f"repeats{status}")
     headers = {name: value.encode() for name, value in key.headers.items()}

@@ -9,10 +9,10 @@ import pytest
 import uvloop
 from support.seeds import seeds
 
-from replicated_exchange.cluster.server import repeated_requests
+from replicated_exchange.cluster.server import direct_requests
+from replicated_exchange.cluster.server.direct_requests import DIRECT, DirectRoutes, Reply
 from replicated_exchange.cluster.server.http_library import web
 from replicated_exchange.cluster.server.http_server import HttpServer
-from replicated_exchange.cluster.server.repeated_requests import HEADS_MAX, REPEAT, Reply
 from replicated_exchange.cluster.settings import Address
 from replicated_exchange.harness.deadlines import scaled, strict
 
@@ -31,21 +31,25 @@ class Echo:
         if len(self.asked) == 2:
             self.has_second.set()
 
-    async def first(self, request: web.Request) -> web.Response:
+    async def routed(self, request: web.Request) -> web.Response:
         self._record("aiohttp")
-        request[REPEAT] = self.again
-        reply = await self._reply(request, await request.read())
-        return web.Response(status=reply.status, headers=reply.headers, body=reply.body)
+        reply = await self._reply(request, dict(request.match_info), await request.read())
+        return web.Response(status=reply.status, headers=reply.headers, body=reply.body or None)
 
-    async def again(self, request: web.Request, body: bytes) -> Reply:
-        self._record("repeat")
-        return await self._reply(request, body)
+    async def direct(
+        self, request: web.Request, parts: dict[str, str], body: bytes | None
+    ) -> Reply:
+        self._record("direct")
+        return await self._reply(request, parts, await request.read() if body is None else body)
 
-    async def _reply(self, request: web.Request, body: bytes) -> Reply:
+    async def _reply(self, request: web.Request, parts: dict[str, str], body: bytes) -> Reply:
         await self.may_answer.wait()
         if body == b"bug":
             raise KeyError(body)
-        return Reply(201, {"Content-Type": "text/plain", "Who": request.headers["Who"]}, body)
+        headers = {"Who": request.headers["Who"], **parts}
+        if request.method == "DELETE":
+            return Reply(204, headers, b"")
+        return Reply(201, headers | {"Content-Type": "text/plain"}, body)
 
 
 async def page(_: web.Request) -> web.Response:
@@ -60,6 +64,10 @@ def post(body: bytes, who: str = "a", more: str = "") -> bytes:
 def chunked(body: bytes) -> bytes:
     head = b"POST /echo HTTP/1.1\r\nHost: localhost\r\nWho: a\r\nTransfer-Encoding: chunked\r\n\r\n"
     return head + b"%x\r\n%b\r\n0\r\n\r\n" % (len(body), body)
+
+
+def delete(part: str) -> bytes:
+    return f"DELETE /echo/{part} HTTP/1.1\r\nHost: localhost\r\nWho: a\r\n\r\n".encode()
 
 
 GET = b"GET /page HTTP/1.1\r\nHost: localhost\r\n\r\n"
@@ -79,7 +87,8 @@ class Client:
             status, *lines = (await self.reader.readuntil(b"\r\n\r\n")).decode().split("\r\n")
             headers = dict(line.split(": ", 1) for line in lines if line)
             assert headers.pop("Date").endswith(" GMT")
-            return status, headers, await self.reader.readexactly(int(headers["Content-Length"]))
+            size = int(headers.get("Content-Length", 0))
+            return status, headers, await self.reader.readexactly(size)
 
     async def ask(self, *pieces: bytes) -> tuple[str, dict[str, str], bytes]:
         await self.send(*pieces)
@@ -90,9 +99,15 @@ class Client:
 
 
 @asynccontextmanager
-async def connected(idle_s: float = 60) -> AsyncIterator[tuple[Client, Echo, HttpServer]]:
+async def connected(
+    idle_s: float = 60, *, has_direct: bool = True
+) -> AsyncIterator[tuple[Client, Echo, HttpServer]]:
     echo, application = Echo(), web.Application()
-    application.router.add_post("/echo", echo.first)
+    application[DIRECT] = routes = DirectRoutes()
+    for method, path in ("POST", "/echo"), ("DELETE", "/echo/{Part}"):
+        application.router.add_route(method, path, echo.routed)
+        if has_direct:
+            routes.add(method, path, echo.direct)
     application.router.add_get("/page", page)
     server = HttpServer(application, idle_s=idle_s)
     await server.start(Address("127.0.0.1", 0))
@@ -104,26 +119,63 @@ async def connected(idle_s: float = 60) -> AsyncIterator[tuple[Client, Echo, Htt
         await server.close()
 
 
-def test_a_repeated_head_gets_the_same_answer_without_aiohttp(monkeypatch):
-    monkeypatch.setattr(repeated_requests, "BODY_WAIT_S", 60)
+def both_ways(*pieces: bytes) -> tuple[str, list[str]]:
+    """Check that a request, and one behind it, get the answers of a server without direct routes.
+    Return the status of the first, and the ways by which both have reached their handlers."""
 
-    async def run():
-        async with connected() as (client, echo, _):
-            first = await client.ask(post(b"one"))
-            assert first[0] == "HTTP/1.1 201 Created"
-            assert await client.ask(post(b"one")) == first
-            assert (await client.ask(GET))[2] == b"a page"
-            assert (await client.ask(post(b"two")[:-3], b"tw", b"o"))[2] == b"two"
-            assert echo.asked == ["aiohttp", "repeat", "repeat"]
-            assert (await client.ask(post(b"one", who="b")))[1]["Who"] == "b"
-            assert (await client.ask(post(b"one")))[1]["Who"] == "a"
-            assert echo.asked[3:] == ["aiohttp", "repeat"]
+    async def run(has_direct: bool):
+        async with connected(has_direct=has_direct) as (client, echo, _):
+            answers = [await client.ask(*pieces)]
+            if " 400 " not in answers[0][0]:
+                answers.append(await client.ask(post(b"next")))
+            return answers, echo.asked
 
-    uvloop.run(run())
+    answers, asked = uvloop.run(run(True))
+    assert answers == uvloop.run(run(False))[0]
+    return answers[0][0].split()[1], asked
+
+
+@pytest.mark.parametrize(
+    ("pieces", "status"),
+    [
+        ([post(b"one", who="b", more="X-Request-Id: 17\r\nConnection: keep-alive\r\n")], "201"),
+        ([post(b"two")[:-3], b"tw", b"o"], "201"),
+        ([post(b"one").replace(b"Content-Length:", b"content-length:  ")], "201"),
+        ([delete("17")], "204"),
+        ([delete("0b0e6f5c-52d2-4a39-8c9b-0123456789ab")], "204"),
+    ],
+)
+def test_a_plain_request_gets_the_same_answer_without_aiohttp(monkeypatch, pieces, status):
+    monkeypatch.setattr(direct_requests, "BODY_WAIT_S", 60)
+    assert both_ways(*pieces) == (status, ["direct", "direct"])
+
+
+@pytest.mark.parametrize(
+    ("request_bytes", "status", "asked"),
+    [
+        (delete("%31"), "204", ["aiohttp", "direct"]),
+        (delete("1?a=b"), "204", ["aiohttp", "direct"]),
+        (delete("1/2"), "404", ["direct"]),
+        (delete(""), "404", ["direct"]),
+        (post(b"x" * 5_000), "201", ["aiohttp", "direct"]),
+        (post(b"one", more="Content-Encoding: gzip\r\n"), "201", ["aiohttp", "direct"]),
+        (post(b"one").replace(b"localhost", b"other.example"), "421", ["direct"]),
+        (post(b"one", more="Expect: much\r\n"), "417", ["aiohttp"]),
+        (chunked(b"one"), "201", ["aiohttp", "aiohttp"]),
+        (post(b"one", more="Content-Length: 3\r\n"), "400", []),
+        (post(b"one", more="Transfer-Encoding: chunked\r\n"), "400", []),
+        (post(b"one", more="No colon\r\n"), "400", []),
+        (post(b"one").replace(b"Length: 3", b"Length: +3"), "400", []),
+        (post(b"one").replace(b"Host: localhost\r\n", b""), "400", []),
+    ],
+    ids=lambda value: "" if isinstance(value, bytes) else None,
+)
+def test_any_other_request_is_left_to_aiohttp(request_bytes, status, asked):
+    assert both_ways(request_bytes) == (status, asked)
 
 
 def test_a_body_that_is_overdue_when_its_connection_ends_causes_no_failure(monkeypatch):
-    monkeypatch.setattr(repeated_requests, "BODY_WAIT_S", 60)
+    monkeypatch.setattr(direct_requests, "BODY_WAIT_S", 60)
 
     async def run():
         async with connected() as (client, _, server):
@@ -139,20 +191,10 @@ def test_a_body_that_is_overdue_when_its_connection_ends_causes_no_failure(monke
     asyncio.run(run())
 
 
-def test_a_connection_remembers_few_heads():
-    async def run():
-        async with connected() as (client, echo, _):
-            for number in [*range(HEADS_MAX + 1), HEADS_MAX, 0]:
-                await client.ask(post(b"x", who=str(number)))
-            assert echo.asked[-2:] == ["repeat", "aiohttp"]
-
-    uvloop.run(run())
-
-
 @pytest.mark.parametrize(
     "wrap", [post, chunked, lambda inner: post(b"x" * 5_000 + inner)], ids=["body", "chunk", "long"]
 )
-def test_a_known_request_inside_a_body_is_no_request(wrap):
+def test_a_request_inside_a_body_is_no_request(wrap):
     async def run():
         async with connected() as (client, echo, _):
             inner = post(b"one")
@@ -189,7 +231,7 @@ def test_answers_keep_the_order_of_requests_however_the_bytes_are_cut(seed: int)
 
 
 @pytest.mark.parametrize(("behind", "body"), [(post(b"six"), b"six"), (GET, b"a page")])
-def test_a_request_behind_a_repeated_one_waits_for_its_answer(behind: bytes, body: bytes):
+def test_a_request_behind_a_direct_one_waits_for_its_answer(behind: bytes, body: bytes):
     async def run():
         async with connected() as (client, echo, _):
             await client.ask(post(b"one"))
@@ -197,7 +239,7 @@ def test_a_request_behind_a_repeated_one_waits_for_its_answer(behind: bytes, bod
             await client.send(post(b"two"))
             await echo.has_second.wait()
             await client.send(behind[:20], behind[20:])
-            assert echo.asked == ["aiohttp", "repeat"]
+            assert echo.asked == ["direct", "direct"]
             echo.may_answer.set()
             assert [(await client.answer())[2] for _ in range(2)] == [b"two", body]
 
@@ -205,7 +247,7 @@ def test_a_request_behind_a_repeated_one_waits_for_its_answer(behind: bytes, bod
 
 
 def test_a_slow_body_is_left_to_aiohttp(monkeypatch):
-    monkeypatch.setattr(repeated_requests, "BODY_WAIT_S", 0.01)
+    monkeypatch.setattr(direct_requests, "BODY_WAIT_S", 0.01)
 
     async def run():
         async with connected() as (client, echo, _), asyncio.timeout(scaled(10)):
@@ -214,7 +256,7 @@ def test_a_slow_body_is_left_to_aiohttp(monkeypatch):
             await echo.has_second.wait()
             assert (await client.ask(b"o"))[2] == b"two"
             assert (await client.ask(post(b"six")))[2] == b"six"
-            assert echo.asked == ["aiohttp", "aiohttp", "repeat"]
+            assert echo.asked == ["direct", "aiohttp", "direct"]
 
     uvloop.run(run())
 
@@ -222,14 +264,7 @@ def test_a_slow_body_is_left_to_aiohttp(monkeypatch):
 def test_a_failure_gets_the_same_answer_on_both_ways(bug):
     bug.expect(KeyError)
 
-    async def run():
-        async with connected() as (client, echo, _):
-            first = await client.ask(post(b"bug"))
-            assert first[0] == "HTTP/1.1 503 Service Unavailable"
-            assert await client.ask(post(b"bug")) == first
-            assert echo.asked == ["aiohttp", "repeat"]
-
-    uvloop.run(run())
+    assert both_ways(post(b"bug")) == ("503", ["direct", "direct"])
 
 
 def test_a_request_that_asks_to_close_is_followed_by_the_end():
