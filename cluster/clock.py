@@ -44,6 +44,7 @@ after 40 hours, and no auction or pause takes noticeably longer."""
 _DRIFT: Final = 2_000
 """Two clocks that are not set drift apart by at most 1/2,000 of the elapsed time: time services
 slew a clock by at most 500 ppm."""
+_REPEAT_AFTER_S: Final = 0.001
 _NS_PER_MS: Final = 1_000_000
 
 logger = system.logger(__name__)
@@ -395,6 +396,7 @@ class LeaderClock:
         self._interval_ns = interval_ms * _NS_PER_MS
         self._tick = tick
         self._timer: Timer | None = None
+        self._repeat: Timer | None = None
         self._next_ns = 0
 
     def start(self) -> None:
@@ -406,9 +408,15 @@ class LeaderClock:
 
     def stop(self) -> None:
         """Stop ticking. May be called twice."""
-        if self._timer is not None:
-            self._timer.cancel()
-            self._timer = None
+        for timer in filter(None, (self._timer, self._repeat)):
+            timer.cancel()
+        self._timer = self._repeat = None
+
+    def repeat_soon(self) -> None:
+        """Call `tick` once more, after the event loop has served its sockets."""
+        if self._repeat is not None:
+            self._repeat.cancel()
+        self._repeat = self._runtime.call_later(_REPEAT_AFTER_S, self._tick)
 
     def _set_timer(self) -> None:
         now_ns = self._wall_clock_ns()

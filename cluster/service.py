@@ -329,6 +329,10 @@ class Service(ABC):
         """Return the commands that are due. They may be lost with a leader, or be applied twice."""
         return ()
 
+    def seeks_due_commands(self) -> bool:
+        """Whether `due_commands` has interrupted its search, and must be called again soon."""
+        return False
+
     def has_only_routine_work(self) -> bool:
         """Whether no client waits for what `continuation` continues (cluster/leader/pace.py)."""
         return False

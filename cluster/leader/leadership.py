@@ -187,6 +187,8 @@ class Leadership:
         self._pace.ticked(self.sequencer.batches, commands)
         if not commands and self.service.urgent_command(now_ns) is not None:
             self._propose_next()
+        elif not commands and self.service.seeks_due_commands():
+            self._ticks.repeat_soon()
 
     def _propose_turn(self) -> None:
         self._propose_scheduled = False

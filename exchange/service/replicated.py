@@ -24,6 +24,7 @@ from replicated_exchange.cluster.service import (
     Service,
 )
 from replicated_exchange.exchange.service.dates import date_in, next_date
+from replicated_exchange.exchange.service.tick_search import TickSearch
 from replicated_exchange.exchange.service.user_access import UserAccess
 from replicated_exchange.oms import credentials
 from replicated_exchange.oms.commands import (
@@ -41,7 +42,6 @@ from replicated_exchange.oms.commands import (
 from replicated_exchange.oms.events import EventKind, RoleGranted
 from replicated_exchange.oms.events.table import Category, kinds_of
 from replicated_exchange.oms.handlers.fair_access import next_release_ns
-from replicated_exchange.oms.handlers.market import clock_is_due
 from replicated_exchange.oms.operators import routing
 from replicated_exchange.oms.operators.competition import due_end
 from replicated_exchange.oms.operators.confirmations import CONFIRMING
@@ -192,6 +192,7 @@ class ExchangeService(Service):
         self._machine = machine or ExchangeStateMachine()
         self.state = self._machine.state
         self.access = UserAccess(self.state)
+        self._tick_search = TickSearch(self.state)
         self.apply = self._machine.apply_all
         self.continuation = self._machine.continuation
         if self.state.store is not None:
@@ -343,7 +344,10 @@ class ExchangeService(Service):
             return (_CLOCK_TICK,)  # the metrics of routing judge by the time of the last entry
         if self.state.routing.ended_waits(now_ns):
             return (_CLOCK_TICK,)
-        return (_CLOCK_TICK,) if clock_is_due(self.state, now_ns) else ()
+        return (_CLOCK_TICK,) if self._tick_search.is_due(now_ns) else ()
+
+    def seeks_due_commands(self) -> bool:
+        return self._tick_search.is_unfinished
 
     def has_only_routine_work(self) -> bool:
         state = self.state

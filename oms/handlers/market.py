@@ -54,7 +54,6 @@ WAITING_STAGES_MAX: Final = 200
 """Most stages of operators that wait for an earlier change of the market."""
 
 _MANY_INSTRUMENTS: Final = 500
-"""With more, the leader does not search them for due work, but lets the tick do that in pieces."""
 
 _NOTICE_UNITS: Final = 3
 
@@ -160,13 +159,13 @@ def _indication_is_due(listing: Listing, now_ns: int, rules: Rules) -> bool:
     return now_ns // INDICATION_INTERVAL_NS > listing.indicated_ns // INDICATION_INTERVAL_NS
 
 
-def clock_is_due(state: ExchangeState, now_ns: int) -> bool:
+def clock_is_due(state: ExchangeState, now_ns: int, places: range | None = None) -> bool:
     """Whether a ClockTick at `now_ns` would do more than advance the time. The leader appends a
-    tick only then, so the log of an idle exchange does not grow. With many instruments a
-    tick is always due during the day."""
+    tick only then, so the log of an idle exchange does not grow. `places` limits the search to
+    these instruments."""
     now_ns = max(now_ns, state.last_time_ns)
-    is_large = len(state.listings) > _MANY_INSTRUMENTS and not state.system_hours_ended
-    if is_large or _phase_is_due(state, now_ns):
+    places = range(len(state.listings)) if places is None else places
+    if _phase_is_due(state, now_ns):
         return True
     if state.expiries.is_due(now_ns) or (
         state.partitions.peers
@@ -178,10 +177,14 @@ def clock_is_due(state: ExchangeState, now_ns: int) -> bool:
         return True
     if state.lost_history.calls and lost_history.calls_are_over(state, now_ns):
         return True
-    duties = watch_is_due, revaluation_is_due, unfreeze_is_due, liquidation_is_due, quotes_are_due
-    if any(is_due(state, now_ns) for is_due in duties):
+    if unfreeze_is_due(state, now_ns) or liquidation_is_due(state, now_ns):
         return True
-    return any(_indication_is_due(each, now_ns, CURRENT_RULES) for each in state.listings.values())
+    duties = watch_is_due, revaluation_is_due, quotes_are_due
+    if any(is_due(state, now_ns, places) for is_due in duties):
+        return True
+    listings = state.listing_list[places.start : places.stop]
+    in_auctions = (each for each in listings if each.trading_state in AUCTIONS)
+    return any(_indication_is_due(each, now_ns, CURRENT_RULES) for each in in_auctions)
 
 
 def load_reference_data(state: ExchangeState, command: Command) -> list[Event]:

@@ -42,17 +42,18 @@ _MARGIN: Final = int(AccountType.MARGIN)
 _number: Final = attrgetter("number")
 
 
-def revaluation_is_due(state: ExchangeState, now_ns: int) -> bool:
+def revaluation_is_due(state: ExchangeState, now_ns: int, places: range | None = None) -> bool:
     """Whether a price has changed and its positions are due for revaluation, or a call awaits its
-    second revaluation. O(instruments)."""
+    second revaluation. `places` limits the search to these instruments."""
     ledger = state.ledger
     if ledger is None or _is_busy(state):
         return False
     since_ns = now_ns - ledger.revalue_ns
+    listings, securities = state.listing_list, ledger.security_list
     return _confirmation_is_due(ledger, now_ns) or any(
-        security.mark != state.listings[symbol].mark_price and security.marked_ns <= since_ns
-        for symbol, security in ledger.securities.items()
-        if security.positions
+        security.mark != listings[at].mark_price and security.marked_ns <= since_ns
+        for at in (range(len(listings)) if places is None else places)
+        if (security := securities[at]).positions
     )
 
 

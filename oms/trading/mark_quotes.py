@@ -71,13 +71,14 @@ def quote_stages(state: ExchangeState) -> Stages:
     return (stage(StageKind.WATCH_QUOTES, 0),) if is_on else ()
 
 
-def quotes_are_due(state: ExchangeState, now_ns: int) -> bool:
-    """Whether a tick would change the quotes of an instrument, or their effect. O(instruments)."""
+def quotes_are_due(state: ExchangeState, now_ns: int, places: range) -> bool:
+    """Whether a tick would change the quotes of an instrument at these places, or their effect."""
     if not quote_stages(state):
         return False
-    listings: Iterable[Listing] = state.listing_list
+    some = state.listing_list[places.start : places.stop]
+    listings: Iterable[Listing] = some
     if state.rules.quotes_move_marks:
-        found = _unsteady(state, 0, state.listing_list, now_ns)
+        found = _unsteady(state, places.start, some, now_ns)
         listings = (state.listing_list[place] for place, _ in found)
     return any(_is_due(state, each, now_ns) for each in listings if _has_quotes(state, each))
 

@@ -193,8 +193,16 @@ def _with_edges(state: ExchangeState) -> set[str]:
 def _to_watch(
     with_edges: set[str], turn: StageRun, first: int, listings: list[Listing]
 ) -> list[tuple[int]]:
-    """The screen of `_watch_listing`. A new duty of that function needs a condition here."""
-    state, now_ns = turn.state, turn.state.last_time_ns
+    found, units = _screen(turn.state, with_edges, first, listings, turn.state.last_time_ns)
+    turn.spend(units)
+    return found
+
+
+def _screen(
+    state: ExchangeState, with_edges: set[str], first: int, listings: list[Listing], now_ns: int
+) -> tuple[list[tuple[int]], int]:
+    """The places at which `_watch_listing` may have a duty, and the units of this search. A new
+    duty of that function needs a condition here."""
     width, restricts = 1 + state.bands_are_wide(now_ns), state.protection.short_sale_decline
     found, units = [], len(listings) // 4
     for place, listing in enumerate(listings, first):
@@ -218,8 +226,7 @@ def _to_watch(
                     units += 4
                     if _may_be_unsettled(state, listing):
                         found.append((place,))
-    turn.spend(units)
-    return found
+    return found, units
 
 
 def _may_be_unsettled(state: ExchangeState, listing: Listing) -> bool:
@@ -300,9 +307,14 @@ def _reopen_all(turn: StageRun, since_ns: int) -> Stages:
     return ()
 
 
-def watch_is_due(state: ExchangeState, now_ns: int) -> bool:
-    """Whether `WATCH` at `now_ns` could do anything. Changes nothing; O(instruments)."""
-    for listing in state.listings.values():
+def watch_is_due(state: ExchangeState, now_ns: int, places: range) -> bool:
+    """Whether `WATCH` at `now_ns` could do anything in the instruments at these places. The index
+    counts as a part of the first instrument. Changes nothing."""
+    listings = state.listing_list[places.start : places.stop]
+    if state.rules.ticks_skip_the_unchanged:
+        found, _ = _screen(state, _with_edges(state), 0, listings, now_ns)
+        listings = [listings[place] for (place,) in found]
+    for listing in listings:
         protection = listing.protection
         if _has_fallen(state, listing) or stop_losses.need_a_tick(state, listing):
             return True
@@ -324,7 +336,7 @@ def watch_is_due(state: ExchangeState, now_ns: int) -> bool:
                 return True
             if 0 < protection.limit_since_ns <= now_ns - state.protection.limit_state_ns:
                 return True
-    return _level_to_trip(state, now_ns, CURRENT_RULES)[0] > 0
+    return not places.start and _level_to_trip(state, now_ns, CURRENT_RULES)[0] > 0
 
 
 def _has_fallen(state: ExchangeState, listing: Listing) -> bool:

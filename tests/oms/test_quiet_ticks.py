@@ -16,6 +16,7 @@ from support.seeds import seeds
 from support.twins import in_a_log
 
 from replicated_exchange import native
+from replicated_exchange.exchange.service import tick_search
 from replicated_exchange.oms.commands import CommandKind as Kind
 from replicated_exchange.oms.handlers import market
 from replicated_exchange.oms.state import work
@@ -181,13 +182,61 @@ def test_a_tick_visits_only_the_instrument_that_has_changed(monkeypatch):
     def visited() -> list[set[str]]:
         return [{call.args[1].symbol for call in each.call_args_list} for each in visits]
 
-    assert not mark_quotes.quotes_are_due(lab.state, lab.now_ns)
+    assert not mark_quotes.quotes_are_due(lab.state, lab.now_ns, range(100))
     assert lab.apply(TICK) == []
     assert not lab.has_work
     assert visited() == [set(), set(), set()]
     lab.run(lab.new_order("A0", BUY, 200, 103_0000, "S70"))
     assert len(of_kind(lab.run(TICK), "PRICE_BAND_SET")) == 1
     assert visited() == [{"S70"}, {"S70"}, set()]
+
+
+def searched(search: tick_search.TickSearch, now_ns: int) -> bool:
+    """The result of a whole search, as the leader gets it."""
+    while not (is_due := search.is_due(now_ns)) and search.is_unfinished:
+        pass
+    return is_due
+
+
+@pytest.mark.parametrize("seed", seeds(range(3), in_ci=1))
+def test_a_search_in_slices_that_looks_ahead_misses_no_tick(monkeypatch, seed):
+    monkeypatch.setattr(tick_search, "_SLICE", 2)
+    lab, answers = Driver(twins=False), []
+    search = tick_search.TickSearch(lab.state)
+    for now_ns, command in thin_market(seed, 120):
+        for second_ns in range(lab.state.last_time_ns + SECOND_NS, now_ns, SECOND_NS):
+            answers.append(searched(search, second_ns))
+            assert answers[-1] == market.clock_is_due(lab.state, second_ns)
+            if answers[-1]:
+                run_at(lab, second_ns, TICK)
+        run_at(lab, now_ns, in_a_log(command))
+    assert 50 < sum(answers) < len(answers) / 2
+
+
+@pytest.mark.parametrize("seed", seeds(range(3), in_ci=1))
+def test_a_tick_that_the_leader_leaves_out_would_change_no_protected_instrument(seed):
+    lab, left_out = Driver(twins=False), 0
+    for now_ns, command in thin_market(seed, 250):
+        if not market.clock_is_due(lab.state, now_ns):
+            left_out += 1
+            assert run_at(lab, now_ns, TICK) == []
+        run_at(lab, now_ns, in_a_log(command))
+    assert left_out > 30
+
+
+def test_many_idle_instruments_get_no_tick_and_are_seldom_searched(monkeypatch):
+    monkeypatch.setattr(tick_search, "_SLICE", 4)
+    lab, asked = quiet_market(10, 2), Mock(wraps=market.clock_is_due)
+    monkeypatch.setattr(tick_search, "clock_is_due", asked)
+    search = tick_search.TickSearch(lab.state)
+    assert not any(searched(search, lab.now_ns + n * SECOND_NS) for n in range(18))
+    sizes = [len(call.args[2]) for call in asked.call_args_list]
+    assert (max(sizes), sum(sizes)) == (4, 2 * 2 * 10), "two searches, each of now and of later"
+    lab.run(lab.new_order("A0", BUY, 200, 103_0000, "S9"))
+    asked.reset_mock()
+    assert search.is_due(lab.now_ns + 1)
+    assert not asked.called, "no order waits for a search"
+    assert searched(search, lab.now_ns + SECOND_NS)
 
 
 @pytest.mark.parametrize("restarts", [False, True])
