@@ -230,10 +230,13 @@ class MarketDepth:
             book.traded.tape = tape
 
     def take_in_trades(self) -> None:
-        """Count the trades that have arrived in all books. O(instruments)."""
+        """Count the trades that have arrived in all books. O(instruments) after any message."""
+        if self._until_take_in == _TAKE_IN_EVERY:
+            return
         self._until_take_in = _TAKE_IN_EVERY
         for book in self._books.values():
-            book.traded.take_in()
+            if book.traded.arrived:
+                book.traded.take_in()
 
     def continue_at(self, next_sequence_number: int) -> None:
         """Set the next message number after a snapshot was applied."""
