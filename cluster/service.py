@@ -91,6 +91,8 @@ class NewCommand(NamedTuple):
     """Whether the state shows that all nodes know the command, although the rules are earlier."""
     earlier_since: int = 0
     """The version that has added the kind with its `earlier_fields`."""
+    before: NewCommand | None = None
+    """The previous change of the same kind, which applies to a command with `earlier_fields`."""
 
 
 class ServiceAccess:

@@ -118,6 +118,8 @@ class Upgrades:
     def _newer(self, command: Command, rules: int) -> NewCommand | None:
         given = given_command(command)
         new = self._new_commands.get(given[0])
+        while new is not None and new.before is not None and len(given) <= new.earlier_fields:
+            new = new.before
         if new is None or new.since <= rules:
             return None
         if len(given) <= new.earlier_fields:
@@ -132,4 +134,4 @@ class Upgrades:
                 f"the command needs rules {new.since}, and the exchange runs under rules {rules}: "
                 "run `exchange cluster upgrade --finish` first"
             )
-        return new.substitute(command)
+        return self._admitted(new.substitute(command), rules)

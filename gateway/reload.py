@@ -227,8 +227,8 @@ def _merge(running: Any, wanted: Any, field: str) -> tuple[dict[str, Any], Chang
             if merged != clients[name]:
                 clients[name] = merged
                 changes.changed.append(name)
-            # No restart can change the account of a session, which the nodes own.
-            if keys := [key for key in _differing(merged, client) if key != "account"]:
+            # No restart can change the accounts of a session, which the nodes own.
+            if keys := [k for k in _differing(merged, client) if k not in ("account", "accounts")]:
                 left.append(f"settings of {name} have changed: {', '.join(keys)}")
         elif name in getattr(running, "elsewhere", ()):
             left.append(f"{name} has moved here from another gateway, which has its messages")

@@ -207,6 +207,7 @@ class Store:
         """See oms.compiled.sweep_in_core."""
 
     def add_session(self, session: Any, /) -> int: ...
+    def add_mandate(self, session: int, mandate: Any, /) -> int: ...
     def remove_session(self, session: int, /) -> None:
         """Free a session without names and orders. It gets its number again if it returns."""
 
@@ -253,11 +254,21 @@ class Store:
         """Rising order_ids above `after`; "" and 0 choose all symbols and sides."""
 
     def open_window(
-        self, session: int, after: int, through: int, most: int, symbol: str, side: int, /
+        self,
+        session: int,
+        after: int,
+        through: int,
+        most: int,
+        symbol: str,
+        side: int,
+        account: str,
+        /,
     ) -> tuple[list[int], int, int]:
         """Session.look_through."""
 
-    def count_open(self, session: int, after: int, through: int, symbol: str, side: int, /) -> int:
+    def count_open(
+        self, session: int, after: int, through: int, symbol: str, side: int, account: str, /
+    ) -> int:
         """Session.count_orders."""
 
     def append_closed(self, session: int, order: Any, /) -> None: ...

@@ -58,6 +58,7 @@ _EARLIER: Final = tuple[tuple[_NAME, int, int, int, _NAME, _NAME], ...]
 _ORDER_ID: Final = ("order_id", Annotated[str, _LONGEST], "")
 _MESSAGE: Final[Any] = Annotated[bytes, msgspec.Meta(max_length=1 << 22)]
 _MEMO: Final = ("memo", Annotated[bytes, _LONGEST], b"")
+_ACCOUNT: Final = ("account", _NAME, "")
 _REFERENCE: Final = ("reference", _NAME, "")
 QUOTES_TOGETHER: Final = 200
 VENUE_LEVELS: Final = 10
@@ -70,14 +71,18 @@ _DEPTH: Final = Annotated[
 ]
 _MAY_END_WITH: Final[dict[int, tuple[tuple[str, Any, Any], ...]]] = {
     CommandKind.ENTER_ORDER: (("terms", _TERMS | None, None), _MEMO),
-    CommandKind.REPLACE_ORDER: (("terms", _TERMS | None, None), _ORDER_ID, _MEMO),
-    CommandKind.CANCEL_ORDER: (_ORDER_ID, _MEMO),
+    CommandKind.REPLACE_ORDER: (("terms", _TERMS | None, None), _ORDER_ID, _MEMO, _ACCOUNT),
+    CommandKind.CANCEL_ORDER: (_ORDER_ID, _MEMO, _ACCOUNT),
+    CommandKind.CANCEL_ORDERS: (_ACCOUNT,),
+    CommandKind.QUERY_ORDERS: (_ACCOUNT,),
+    CommandKind.QUERY_ACCOUNT: (_ACCOUNT,),
+    CommandKind.QUERY_POSITIONS: (_ACCOUNT,),
     CommandKind.CLOSE_POSITION: (_MEMO,),
     CommandKind.ENTER_LINKED_ORDERS: (("is_reported", bool, False),),
     CommandKind.OPEN_SESSION: (("address", Annotated[str, _LONGEST], ""),),
     CommandKind.ENTER_LATE_ORDER: (("terms", _TERMS | None, None), _MEMO),
     CommandKind.ENTER_FILLED_ORDER: (("terms", _TERMS | None, None), _MEMO),
-    CommandKind.REPLACE_BY_LATE_ORDER: (("terms", _TERMS | None, None), _ORDER_ID, _MEMO),
+    CommandKind.REPLACE_BY_LATE_ORDER: (("terms", _TERMS | None, None), _ORDER_ID, _MEMO, _ACCOUNT),
     CommandKind.ENTER_NUMBERED_ORDER: (("terms", _TERMS, ()),),
     CommandKind.ADD_REFERENCE_DATA: (("funds", _FUNDS, ()),),
     CommandKind.BOOK_AGAIN: (("cancels", tuple[tuple[int, int, _NAME, _NAME, int], ...], ()),),

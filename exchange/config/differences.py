@@ -62,6 +62,8 @@ def differences(config: Config, held: ReplicatedConfiguration) -> list[str]:
         some = {who: ours[who] for who in config.by_name(name)}
         known = {who: theirs[who] for who in some if who in theirs}
         found += _compare(name, some, known, "cannot log on")
+    if differ := [name for name, _ in other_session_accounts(config, held) if name in theirs]:
+        found.append(f"fix_sessions.accounts: {several(differ)} differ on the exchange; {_CHANGE}")
     if left := sessions_left(config, held):
         found.append(
             f"sessions that are on the exchange but not in the file: {several(left)}: they can "
@@ -125,6 +127,15 @@ def has_other_routing(config: Config, held: ReplicatedConfiguration) -> bool:
     """Whether the venues differ. Without any, the other settings of routing do not matter."""
     ours = routing_command(config.routing, config.venues)
     return bool(config.venues or any(held.routing[2:3])) and ours[1:] != held.routing
+
+
+def other_session_accounts(
+    config: Config, held: ReplicatedConfiguration
+) -> list[tuple[str, tuple[str, ...]]]:
+    """The values of the SetSessionAccounts that give the exchange the lists of the file."""
+    theirs = dict(held.session_accounts)
+    ours = ((each.comp_id, each.accounts) for each in config.fix_sessions)
+    return [(name, some) for name, some in ours if set(some) != set(theirs.get(name, ()))]
 
 
 def sessions_left(config: Config, held: ReplicatedConfiguration) -> list[str]:

@@ -86,6 +86,7 @@ from replicated_exchange.gateway.fix.session_layer.settings import FixSessionSet
 from replicated_exchange.gateway.http.access_files import AccessLogSettings
 from replicated_exchange.gateway.ouch.settings import OuchUserSettings
 from replicated_exchange.marketdata.settings import unicast_lines
+from replicated_exchange.oms.commands import ALL_OF_THE_FIRM
 from replicated_exchange.oms.events import users
 from replicated_exchange.oms.state.reference_data import (
     HIGHEST_STOCK_LOCATE,
@@ -295,6 +296,11 @@ class Config:
             **{session.comp_id: session.account for session in self.fix_sessions},
             **{user.username: user.account for user in self.ouch_users},
         }
+
+    @property
+    def session_accounts(self) -> dict[str, tuple[str, ...]]:
+        """The further accounts of each FIX session that has some."""
+        return {each.comp_id: each.accounts for each in self.fix_sessions if each.accounts}
 
     @property
     def web_sessions(self) -> list[str]:
@@ -818,6 +824,25 @@ def _check_each_partition(config: Config) -> None:
                     raise ConfigError(name, f"{address} is also the address of {first}")
 
 
+def _check_further_accounts(config: Config) -> None:
+    firm_of = {each.account: each.firm for each in config.accounts}
+    for session in config.fix_sessions:
+        where, firm = f"fix_sessions.{session.comp_id}.accounts", firm_of[session.account]
+        for name in session.accounts if session.accounts != ALL_OF_THE_FIRM else ():
+            if name in ALL_OF_THE_FIRM:
+                raise ConfigError(where, '"*" must be the only entry', '["*"]')
+            if name not in firm_of:
+                raise ConfigError(where, f"{name!r} is not one of [[accounts]]", '["*"]')
+            if firm_of[name] != firm:
+                problem = (
+                    f"{name!r} belongs to firm {firm_of[name]}, but a session trades only for "
+                    f"accounts of its own firm {firm}"
+                )
+                raise ConfigError(where, problem, '["*"]')
+        if len(set(session.accounts)) < len(session.accounts):
+            raise ConfigError(where, "names an account twice", '["*"]')
+
+
 def _check_gateways(config: Config) -> None:
     for session in config.served(FIX).values():
         if session.gateway > (count := len(config.addresses.fix)):
@@ -937,6 +962,7 @@ def _check_clients(config: Config) -> None:
             # User names are compared without regard to case.
             if (first := named.setdefault(name.upper(), where)) != where:
                 raise ConfigError(where, f"{first} has the same name", "OUCH1")
+    _check_further_accounts(config)
     _check_gateways(config)
     readable = {*sessions, *config.web_sessions, EVERYBODY, ALL_WEB_SESSIONS}
     firms = {each.firm for each in config.accounts}

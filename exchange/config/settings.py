@@ -63,6 +63,7 @@ from replicated_exchange.marketdata.settings import (
     MarketDataSettings,
     unicast_lines,
 )
+from replicated_exchange.oms.commands import SetSessionAccounts
 from replicated_exchange.oms.commands.bookings import SetPaymentLimit, StateOpening
 from replicated_exchange.oms.commands.dates import SetTimeZone
 from replicated_exchange.oms.commands.fair_access import SetAccessRules
@@ -262,6 +263,8 @@ def _first_rules(config: Config) -> Iterator[Command]:
     if config.fees:
         yield fees_command(config.fees)
     yield from clearing_commands(config.clearing, has_ledger=config.has_store, is_new=True)
+    for name, accounts in config.session_accounts.items():
+        yield SetSessionAccounts(CommandKind.SET_SESSION_ACCOUNTS, name, accounts)
     yield StateOpening(CommandKind.STATE_OPENING, only_if_due=False)
     yield from first_kyc_commands(config.kyc, [each.account for each in config.accounts])
     if config.signup.is_enabled:

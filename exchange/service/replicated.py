@@ -98,6 +98,14 @@ _OF_A_PASSKEY = NewCommand(6, 0, lambda command: (int(CommandKind.USE_CODE), *co
 _OF_A_CUSTOMER = _OF_A_PASSKEY._replace(since=7)
 
 
+def _with_account(fields: int, before: NewCommand | None = None) -> NewCommand:
+    """A command that may end with an account. Under earlier rules each session has only one."""
+    return NewCommand(8, fields, lambda command: command[:fields], before=before)
+
+
+_OF_A_REPLACE = _with_account(14, NewCommand(6, 13, lambda command: command[:13]))
+
+
 class ExchangeService(Service):
     """An ExchangeStateMachine behind the log."""
 
@@ -121,9 +129,16 @@ class ExchangeService(Service):
         int(CommandKind.EXPECT_LEDGER): NewCommand(6),
         int(CommandKind.CHANGE_ROUND): NewCommand(6, earlier_fields=5),
         int(CommandKind.REPORT_VENUE): NewCommand(6, 6, lambda command: command[:6]),
-        int(CommandKind.CANCEL_ORDER): NewCommand(6, 8, lambda command: command[:8]),
-        int(CommandKind.REPLACE_ORDER): NewCommand(6, 13, lambda command: command[:13]),
-        int(CommandKind.REPLACE_BY_LATE_ORDER): NewCommand(6, 13, lambda command: command[:13]),
+        int(CommandKind.CANCEL_ORDER): _with_account(
+            9, NewCommand(6, 8, lambda command: command[:8])
+        ),
+        int(CommandKind.REPLACE_ORDER): _OF_A_REPLACE,
+        int(CommandKind.REPLACE_BY_LATE_ORDER): _OF_A_REPLACE,
+        int(CommandKind.CANCEL_ORDERS): _with_account(6),
+        int(CommandKind.QUERY_ORDERS): _with_account(7),
+        int(CommandKind.QUERY_ACCOUNT): _with_account(4),
+        int(CommandKind.QUERY_POSITIONS): _with_account(5),
+        int(CommandKind.SET_SESSION_ACCOUNTS): NewCommand(8),
         int(CommandKind.NOTE_IDENTITIES): NewCommand(6),
         int(CommandKind.SET_ROUTING): NewCommand(6, earlier_fields=4),
         int(CommandKind.FILL_CHILD): NewCommand(6, 7, lambda command: command[:7]),

@@ -51,6 +51,7 @@ _EFFECTS: Final[dict[int, tuple[EventKind, ...]]] = {
     CommandKind.SET_STATUS: (EventKind.STATUS_SET,),
     CommandKind.SET_STATUS_AS_FIRM: (EventKind.STATUS_SET,),
     CommandKind.REMOVE_SESSIONS: (EventKind.SESSION_REMOVED,),
+    CommandKind.SET_SESSION_ACCOUNTS: (EventKind.ORDER_CANCELED,),
     CommandKind.SET_FEES: (EventKind.ORDER_CANCELED,),
     CommandKind.MOVE_ACCOUNT: (EventKind.ACCOUNT_MOVED,),
 }

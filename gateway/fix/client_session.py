@@ -209,6 +209,7 @@ class ClientSession:
         self.close_pending = False
         self._gateway = gateway
         self._templates = templates
+        self._account = settings.account
         self._day_began_ns = 0
         self._currency: str = DEFAULT_CURRENCY
         self._zone: tzinfo | None = None
@@ -221,7 +222,7 @@ class ClientSession:
         restored_s = self.store.numbering.restored_s  # a lost store may have had more resets
         self.sender = Sender(
             comp_id,
-            self.settings.account,
+            self._account,
             f"{comp_id}-{f'{restored_s}.' if restored_s else ''}{self.store.resets}-",
             self.dialect,
             self._zone or gateway.market_zone or gateway.schedule.zone,
@@ -238,6 +239,14 @@ class ClientSession:
         zone, if it has one."""
         if (currency, zone) != (self._currency, self._zone):
             self._currency, self._zone = currency, zone
+            self._describe_sender()
+
+    def set_account(self, account: str) -> None:
+        """Book orders without Account(1) on this account from now on."""
+        if account != self._account:
+            text = "%s stays with account %s, although the file gives it %s"
+            logger.warning(text, self.settings.comp_id, account, self.settings.account)
+            self._account = account
             self._describe_sender()
 
     def begin_trading_day(self, transact_time: str) -> None:

@@ -1231,7 +1231,7 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
         return [
             {
                 "comp_id": comp_id,
-                "account": session.settings.account,
+                "account": session.sender.account,
                 "version": session.version or None,
                 "state": str(session.fix.state),
                 "next_in": session.fix.next_in,

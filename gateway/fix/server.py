@@ -22,6 +22,7 @@ from replicated_exchange.gateway.fix.deployment import Deployment, Process, alon
 from replicated_exchange.gateway.fix.faults.enabling import HAS_SPARE, members_problem
 from replicated_exchange.gateway.fix.faults.injector import FaultInjector
 from replicated_exchange.gateway.fix.order_entry import Backend, OrderEntry, Recorder
+from replicated_exchange.gateway.fix.own_accounts import read_own_accounts
 from replicated_exchange.gateway.fix.power_failures import close_folder, open_folder
 from replicated_exchange.gateway.fix.receipts import decoded, encoded
 from replicated_exchange.gateway.fix.session_layer.session import SessionState
@@ -154,7 +155,7 @@ class FixGateway(SessionGateway[FixGatewaySettings]):
 
     async def prepare(self, cluster: ClusterClient) -> None:
         await super().prepare(cluster)
-        ask = partial(cluster.query, "node")
+        ask = self._ask = partial(cluster.query, "node")
         self._dates = Dates(ask, self.settings.market_zone or UTC)
         self._currency = Currency(ask, self._dates)
         self._names = self._deployment.instrument_names()
@@ -195,6 +196,7 @@ class FixGateway(SessionGateway[FixGatewaySettings]):
     async def on_caught_up(self) -> None:
         await self._deployment.after_events()
         await self._dates.refresh()
+        await self._take_own_accounts()
         await self._take_receipts()
         self._fix.finish_rebuilding()
         self._receipt_tasks = [asyncio.create_task(self._keep_receipts(_KEEP_S))]
@@ -259,7 +261,12 @@ class FixGateway(SessionGateway[FixGatewaySettings]):
             if self._notes is not None:
                 self._notes.close()
 
-    # ---- the currency, the zone and the names of instruments ----
+    # ---- own accounts, the currency, the zone and the names of instruments ----
+
+    async def _take_own_accounts(self) -> None:
+        sessions = {} if self._purpose is Purpose.DROP_COPY else dict(self._fix.sessions)
+        for name, account in (await read_own_accounts(self._ask, [*sessions])).items():
+            sessions[name].set_account(account)
 
     def _ask_for_currency(self) -> None:
         """The answer takes one round trip, and so precedes that to the client's Logon."""

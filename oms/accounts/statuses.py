@@ -23,6 +23,11 @@ class Party(NamedTuple):
     name: str
     symbol: str
 
+    @property
+    def account(self) -> str:
+        """The account to whose orders it is limited, or ""."""
+        return self.name if self.scope == Scope.ACCOUNT else ""
+
     def describe(self) -> str:
         """Return readable text, such as `firm FIRM1 in AAPL`."""
         who = f"{Scope(self.scope).name.lower()} {self.name}" if self.name else "everybody"

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from typing import (
+    Final,
     NamedTuple,
 )
 
@@ -66,3 +67,17 @@ class RemoveSessions(NamedTuple):
 
     kind: int
     sessions: tuple[str, ...]
+
+
+class SetSessionAccounts(NamedTuple):
+    """Operator command: the further accounts of its firm for which a session trades, or
+    ALL_OF_THE_FIRM. Its open orders for any other account but its own are canceled. Answered by
+    MandatesEnded and MandatesStarted as far as they apply, or by CommandRefused."""
+
+    kind: int
+    session_name: str
+    accounts: tuple[str, ...]
+
+
+ALL_OF_THE_FIRM: Final = ("*",)
+"""The list that covers all accounts of the session's firm, also those that join it later."""

@@ -124,6 +124,7 @@ class CommandKind(IntEnum):
     USE_KILL_SWITCH = 111
     MOVE_ACCOUNT = 112
     REMOVE_SESSIONS = 113
+    SET_SESSION_ACCOUNTS = 115
     SET_STATUS_AS_FIRM = 114
     PROVOKE = 120
     PROVOKE_ORDER = 121
@@ -208,6 +209,7 @@ CONFIGURATION_COMMANDS: Final = frozenset(
     {
         *(CommandKind.LOAD_REFERENCE_DATA, CommandKind.SET_PROTECTION, CommandKind.SET_APPROVALS),
         *(CommandKind.ADD_REFERENCE_DATA, CommandKind.REMOVE_SESSIONS, CommandKind.MOVE_ACCOUNT),
+        CommandKind.SET_SESSION_ACCOUNTS,
         CommandKind.SET_KYC_RULES,
         CommandKind.SET_ACCESS_RULES,
         CommandKind.SET_MIDPOINT_BOOKS,

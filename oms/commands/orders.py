@@ -51,7 +51,8 @@ class ReplaceOrder(NamedTuple):
     executed shares. Only a pure quantity decrease keeps priority.
 
     May end with terms, which replace the order's terms. Without them (or with None), a pegged order
-    also keeps its limit if `price` is 0. An `order_id` and a memo may follow, as in CancelOrder.
+    also keeps its limit if `price` is 0. An `order_id`, a memo and an account may follow, as in
+    CancelOrder.
     Symbol, side, type and time in force must be the order's, or the last SAME_TIME_IN_FORCE.
     Answered by OrderReplaced and the resulting events, or by CancelRejected.
     """
@@ -83,8 +84,9 @@ ReplaceByLateOrder: TypeAlias = ReplaceOrder
 
 class CancelOrder(NamedTuple):
     """Cancel the remainder of an order. May end with the `order_id` that the client specified; the
-    cancel is rejected if it identifies another order. A memo (oms/attribution.py) may follow.
-    Answered by OrderCanceled or CancelRejected, which repeat the memo."""
+    cancel is rejected if it identifies another order. A memo (oms/attribution.py) may follow, and
+    then the account that the client specified, which a session with several accounts must have
+    right. Answered by OrderCanceled or CancelRejected, which repeat the memo."""
 
     kind: int
     session: str
@@ -98,7 +100,7 @@ class CancelOrder(NamedTuple):
 class CancelOrders(NamedTuple):
     """Cancel the session's open orders that match all filters (FIX OrderMassCancelRequest). Uses up
     `cl_ord_id`. Answered by OrdersCanceled, and an OrderCanceled for each order under its own
-    ClOrdID, in entry order."""
+    ClOrdID, in entry order. May end with an account, whose orders alone are canceled."""
 
     kind: int
     session: str

@@ -22,7 +22,8 @@ class QueryOrder(NamedTuple):
 class QueryOrders(NamedTuple):
     """Ask for a page of the session's open orders that match all filters, by order_id (FIX
     OrderMassStatusRequest). Answered by an OrderListed per order, at most
-    oms.state.work.ORDERS_PER_PAGE. The next page starts after the last order_id."""
+    oms.state.work.ORDERS_PER_PAGE. The next page starts after the last order_id. May end with an
+    account, whose orders alone are listed."""
 
     kind: int
     session: str
@@ -34,7 +35,7 @@ class QueryOrders(NamedTuple):
 
 
 class QueryAccountOrders(NamedTuple):
-    """Ask for open orders of `of_session`, which is any session of the same account: those with
+    """Ask for open orders of the account in `of_session`, which may be another session: those with
     `order_ids`, or without any the next ones after `after_order_id`. Answered by an OrderListed to
     `session` for each, at most oms.state.work.ORDERS_PER_PAGE. In these events `price`
     is the limit, and `total` and `remaining` count this answer only."""

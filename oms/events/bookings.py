@@ -91,11 +91,28 @@ class AccountsDefined(NamedTuple):
 
 class SessionsDefined(NamedTuple):
     """Sessions that are new or added again, as rows of (session, account). A session never
-    changes its account."""
+    changes its own account."""
 
     kind: int
     owner: str
     sessions: tuple[tuple[str, str], ...]
+
+
+class MandatesStarted(NamedTuple):
+    """Sessions trade for further accounts from now on, as rows of (session, account)."""
+
+    kind: int
+    owner: str
+    mandates: tuple[tuple[str, str], ...]
+
+
+class MandatesEnded(NamedTuple):
+    """Sessions no longer trade for further accounts, as rows of (session, account). The cancels of
+    their open orders for these accounts follow."""
+
+    kind: int
+    owner: str
+    mandates: tuple[tuple[str, str], ...]
 
 
 class PayoutsBlocked(NamedTuple):

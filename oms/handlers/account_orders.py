@@ -106,10 +106,13 @@ def _change(state: ExchangeState, order: Order, asked: ChangeOrder) -> list[Even
     if terms is not None and (terms.instructions ^ terms_of(order).instructions) & _BY_PERCENT:
         return RejectReason.INVALID_STOP_PRICE, f"other_unit {terms.trail_amount}", ""
     session = state.sessions[order.owner]
-    if not session.takes_orders:
+    mandate = session.mandate_for(order.account)
+    if not session.takes_orders or mandate.statuses:
         reduces = kind is None and only_reduces(order, quantity, price, terms)
         more = quantity - order.quantity
-        if refusal := refusal_of_session(state, session, order.symbol, order.side, more, reduces):
+        if refusal := refusal_of_session(
+            state, session, mandate, order.symbol, order.side, more, reduces
+        ):
             return refusal
     name, key = (asked.cl_ord_id, 0) if asked.renames else (order.cl_ord_id, order.number_key)
     if 0 < quantity <= order.cum_qty:
@@ -244,13 +247,14 @@ def query_account_orders(state: ExchangeState, command: Command) -> list[Event]:
     if session is None:
         return []
     theirs, orders = state.sessions.get(asked.of_session), []
-    if theirs is not None and theirs.account.account == session.account.account:
+    account = session.account.account
+    if theirs is not None and theirs.mandate_for(account).account.account == account:
         if asked.order_ids:
             found = (_open(theirs, each) for each in asked.order_ids[:ORDERS_PER_PAGE])
-            orders = [order for order in found if order is not None]
+            orders = [order for order in found if order is not None and order.account == account]
         else:
             after = min(max(asked.after_order_id, 0), state.last_order_reference_number)
-            orders = list(islice(theirs.open_orders_after(after, ""), ORDERS_PER_PAGE))
+            orders = list(islice(theirs.open_orders_after(after, "", account), ORDERS_PER_PAGE))
     if not orders:
         nothing = reports.without_order(EventKind.ORDER_LISTED, asked.session, "", "", "", 0)
         return [(*nothing, asked.request_id, 0, 0)]

@@ -97,9 +97,7 @@ def find(what: str, name: str, known: Mapping[str, T]) -> T:
 
 def refusal_by_orders(state: ExchangeState, account: str, change: str) -> str:
     """Why an account has too many open orders for a `change` of all of them, or ""."""
-    orders = sum(
-        len(state.sessions[each].open_orders) for each in state.sessions_of.get(account, ())
-    )
+    orders = state.open_orders_of(account)
     if orders <= ORDERS_VISITED or not state.rules.operates_in_pieces:
         return ""
     return (
@@ -363,18 +361,25 @@ def _security(state: ExchangeState, symbol: str) -> Security:
     return find("instrument", symbol, ledger_of(state).securities)
 
 
+_NOT_COUNTED: Final = False, 0, -1, 0, 0, 0, 0, 0, 0, 0, ()
+"""The fields of AccountReported from `is_counted` on, if there are no figures."""
+
+
 def query_account(state: ExchangeState, command: Command) -> list[Event]:
-    _, owner, msg_seq_num, request_id = command
+    _, owner, msg_seq_num, request_id, *named = command
     session = state.session_that_asks(owner, msg_seq_num)
     if session is None:
         return []
-    account = session.account
+    house, name = int(AccountType.HOUSE), "".join(named) or session.account.account
+    if not session.trades_for(name):
+        head = (int(EventKind.ACCOUNT_REPORTED), owner, request_id, name, "")
+        return [(*head, house, int(Status.HALTED), *_NOT_COUNTED)]
+    account = session.mandate_for(name).account
     status, _ = state.statuses.strictest(account.firm, account.account, owner, "")
     status = max(status, int(state.kyc.of(account.account).status))
     head = (int(EventKind.ACCOUNT_REPORTED), owner, request_id, account.account, account.firm)
     if state.ledger is None:
-        house = int(AccountType.HOUSE)
-        return [(*head, house, status, False, 0, -1, 0, 0, 0, 0, 0, 0, 0, ())]
+        return [(*head, house, status, *_NOT_COUNTED)]
     return _account_report(state, head, status, state.ledger.accounts[account.account])
 
 
@@ -390,15 +395,16 @@ def query_description(state: ExchangeState, command: Command) -> list[Event]:
 
 
 def query_positions(state: ExchangeState, command: Command) -> list[Event]:
-    _, owner, msg_seq_num, request_id, symbol = command
+    _, owner, msg_seq_num, request_id, symbol, *named = command
     session = state.session_that_asks(owner, msg_seq_num)
     if session is None:
         return []
-    account = session.account
-    head = (int(EventKind.POSITION_LISTED), owner, request_id, account.account, account.firm)
-    if state.ledger is None:
+    account = "".join(named) or session.account.account
+    firm = session.account.firm if session.trades_for(account) else ""
+    head = (int(EventKind.POSITION_LISTED), owner, request_id, account, firm)
+    if state.ledger is None or not firm:
         return [(*head, int(AccountType.HOUSE), "", 0, 0, 0, 0, -1, 0)]
-    of_account = state.ledger.accounts[account.account]
+    of_account = state.ledger.accounts[account]
     positions = of_account.positions
     asked = positions.keys() & {symbol} if symbol else positions
     found = [name for name in asked if positions[name].quantity]

@@ -35,6 +35,7 @@ from replicated_exchange.oms.trading.allocations import (
     changes,
 )
 from replicated_exchange.oms.trading.dates import current_date
+from replicated_exchange.oms.trading.mandates import account_of_allocation
 from replicated_exchange.oms.trading.margin_checks import refusal_of_margin
 from replicated_exchange.oms.trading.partition_cash_shortfall import note_refusal
 from replicated_exchange.oms.trading.payments import digest_of, note_problem
@@ -69,11 +70,12 @@ def allocate_shares(state: ExchangeState, command: Command) -> list[Event]:
         return []
     head = int(EventKind.ALLOCATION_ANSWERED), session.name, asked.alloc_id
     digest = digest_of(*asked[3:])
-    known = state.clearing.allocations.get(session.account.account, {}).get(asked.alloc_id)
+    name = account_of_allocation(state, session, asked)
+    known = state.clearing.allocations.get(name, {}).get(asked.alloc_id)
     events: list[Event] = []
     try:
         if known is None:
-            allocation, events = _allocate(state, session, asked, digest)
+            allocation, events = _allocate(state, session, name, asked, digest)
         elif known.digest == digest:
             allocation = known
         else:
@@ -86,17 +88,18 @@ def allocate_shares(state: ExchangeState, command: Command) -> list[Event]:
 
 
 def _allocate(
-    state: ExchangeState, session: Session, asked: AllocateShares, digest: bytes
+    state: ExchangeState, session: Session, name: str, asked: AllocateShares, digest: bytes
 ) -> tuple[Allocation, list[Event]]:
-    clearing, name = state.clearing, session.account.account
-    ledger = _check_permission(state, session, asked)
+    """`name` is the account that has the shares."""
+    clearing = state.clearing
+    ledger = _check_permission(state, session, name, asked)
     earlier = clearing.allocations.get(name, {}).get(asked.replaces)
     if asked.replaces and (text := _refusal_of_reversal(clearing.allocations.get(name, {}), asked)):
         raise _RefusedError(Why.UNKNOWN_ALLOCATION, text)
     if earlier is not None and not asked.shares:
         new = earlier._replace(digest=digest, order_ids=(), shares=(), left=None)
     else:
-        new = _new_allocation(state, session, asked, digest)
+        new = _new_allocation(state, session, name, asked, digest)
     if earlier is not None and earlier.symbol != new.symbol:
         text = f"allocation {asked.replaces} is in {earlier.symbol}, and the orders in {new.symbol}"
         raise _RefusedError(Why.MISMATCH, text)
@@ -130,8 +133,12 @@ def _refusal_of_reversal(allocations: dict[str, Allocation], asked: AllocateShar
     return f"{label} was canceled by {earlier.ended_by}: send a new allocation"
 
 
-def _check_permission(state: ExchangeState, session: Session, asked: AllocateShares) -> Ledger:
-    name, clearing = session.account.account, state.clearing
+def _check_permission(
+    state: ExchangeState, session: Session, name: str, asked: AllocateShares
+) -> Ledger:
+    clearing = state.clearing
+    if not session.trades_for(name):
+        raise _RefusedError(Why.NOT_PERMITTED, f"the session no longer trades for account {name}")
     if state.ledger is None:
         raise _RefusedError(Why.NOT_PERMITTED, "this exchange does not count cash and positions")
     if session.is_removed or not clearing.members.get(name, ClearingTerms()).allocates:
@@ -183,7 +190,7 @@ def _orders(state: ExchangeState, session: Session, asked: AllocateShares) -> It
 
 
 def _new_allocation(
-    state: ExchangeState, session: Session, asked: AllocateShares, digest: bytes
+    state: ExchangeState, session: Session, name: str, asked: AllocateShares, digest: bytes
 ) -> Allocation:
     if not (0 < len(asked.orders) <= MOST_ROWS and 0 < len(asked.shares) <= MOST_ROWS):
         text = f"an allocation has 1 to {MOST_ROWS} orders and 1 to {MOST_ROWS} accounts"
@@ -192,6 +199,8 @@ def _new_allocation(
     order_ids, first = tuple(each.order_id for each in orders), orders[0]
     if len(set(order_ids)) < len(orders):
         raise _RefusedError(Why.MISMATCH, "an order is named twice: name each once")
+    if any(each.account != name for each in orders):
+        raise _RefusedError(Why.MISMATCH, f"all orders must be for one account, here {name}")
     kinds = {(each.symbol, each.side == BUY) for each in orders}
     kinds.add((asked.symbol or first.symbol, (asked.side or first.side) == BUY))
     if len(kinds) > 1:

@@ -205,7 +205,8 @@ def _refusal(
 def _is_possible(state: ExchangeState, side: ExecutedSide) -> bool:
     if side.owner not in state.sessions or side.symbol not in state.listings:
         return False
-    if state.ledger is not None and side.account != state.sessions[side.owner].account.account:
+    mandate = state.sessions[side.owner].mandate_for(side.account)
+    if state.ledger is not None and side.account != mandate.account.account:
         return False
     if side.last_qty > HIGHEST_QUANTITY:  # a few such busts would overflow the day's volume
         return False

@@ -19,6 +19,7 @@ from replicated_exchange.oms.handlers.targets import by_id, by_name, by_number
 from replicated_exchange.oms.state.cancels import SIDES_OF
 from replicated_exchange.oms.state.exchange_state import ExchangeState
 from replicated_exchange.oms.state.sessions import Session
+from replicated_exchange.oms.trading.account_checks import refusal_of_account
 from replicated_exchange.oms.trading.cancels import refusal_of_one_more, start_cancel
 
 
@@ -52,10 +53,14 @@ def close_session(state: ExchangeState, session: Session, command: Command) -> l
 
 
 def cancel_orders(state: ExchangeState, session: Session, command: Command) -> list[Event]:
-    _, _, _, cl_ord_id, symbol, side = command
-    if cl_ord_id in session.names or refusal_of_choice(state, symbol, side):
+    _, _, _, cl_ord_id, symbol, side, *named = command
+    account = "".join(named)
+    refusal = refusal_of_choice(state, symbol, side) or refusal_of_account(session, account)
+    if cl_ord_id in session.names or refusal:
         return []
-    return _start(state, session, symbol=symbol, sides=SIDES_OF[side])
+    return _start(
+        state, session, symbol=symbol, sides=SIDES_OF[side], account=session.only(account)
+    )
 
 
 def mass_cancel(state: ExchangeState, session: Session, command: Command) -> list[Event]:

@@ -187,9 +187,9 @@ def put_record(
     state.kyc.records[name] = record
     sessions = sessions_of(state, party)
     for session in sessions:
-        state.note_status(session)
+        state.note_status(session, name)
     is_stricter = record.status > before.status
-    counts = withdraw_orders(state, sessions, "") if is_stricter else [0] * len(sessions)
+    counts = withdraw_orders(state, sessions, "", name) if is_stricter else [0] * len(sessions)
     if is_stricter and sessions and state.partitions.is_home:
         state.share_cancel(Canceled.ACCOUNT, name)
     facts = name, record.state, delivery_id, sum(counts)

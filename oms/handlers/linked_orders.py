@@ -21,6 +21,7 @@ from replicated_exchange.oms.terms import as_terms
 from replicated_exchange.oms.trading import repeats, reports
 from replicated_exchange.oms.trading.account_checks import (
     note_lack_of_entry,
+    refusal_of_account,
     refusal_of_entry_by_account,
     refusal_of_funds,
     refusal_of_session,
@@ -174,7 +175,7 @@ def _roles(order_class: int, legs: Sequence[Leg]) -> list[int]:
 def _order_of(
     state: ExchangeState, session: Session, leg: Leg, link: Link, number: int
 ) -> LinkedOrder:
-    account, symbol = session.account, state.listings[leg.symbol].symbol
+    account, symbol = session.mandate_for(leg.account).account, state.listings[leg.symbol].symbol
     order = LinkedOrder(number, session.name, leg.cl_ord_id, account.account, symbol, *leg[3:8])
     terms = as_terms(leg.terms)
     is_held = link.order_class != OrderClass.OCO and link.role != _ENTRY
@@ -192,14 +193,19 @@ def _refusal_of_request(
         return RejectReason.EXCHANGE_WAS_AWAY, "", ""
     if ORDERS_OF.get(order_class) != len(legs):
         return invalid_link("a bracket has three orders, and an OCO or an OTO has two")
-    first, account = legs[0], session.account.account
-    if not session.takes_orders and (
-        refusal := refusal_of_session(state, session, first.symbol, first.side, first.quantity)
+    first, own = legs[0], session.account.account
+    mandate = session.mandate_for(first.account)
+    if (mandate.statuses or not session.takes_orders) and (
+        refusal := refusal_of_session(
+            state, session, mandate, first.symbol, first.side, first.quantity
+        )
     ):
         return refusal
     for leg in legs:
-        if leg.account and leg.account != account:
-            return RejectReason.UNKNOWN_ACCOUNT, leg.account, account
+        if refusal := refusal_of_account(session, leg.account):
+            return refusal
+        if (leg.account or own) != (first.account or own):
+            return invalid_link("all orders of a list must be for the same account")
         if leg.symbol not in state.listings:
             return RejectReason.UNKNOWN_SYMBOL, leg.symbol, ""
     return refusal_of_times(leg.time_in_force for leg in legs)
@@ -211,11 +217,12 @@ def _refusal_of_orders(
     """Check each order, then the list, then the account. If all pass, tie the orders to their
     position. The account must cover either order of an OCO, and only the entry of other lists.
     A refusal comes with the order that has caused it, unless it applies to all."""
-    own = [refusal_of_order(state, each, state.listings[each.symbol], session) for each in orders]
+    mandate = session.mandate_for(orders[0].account)
+    own = [refusal_of_order(state, each, state.listings[each.symbol], mandate) for each in orders]
     for order, refusal in zip(orders, own, strict=True):
         if refusal:
             return refusal, order if len(set(own)) > 1 else None
-    guard = session.guard
+    guard = mandate.guard
     position = None if guard is None else guard.account.positions.get(listing.symbol)
     refusal = refusal_of_list(orders, listing, 0 if position is None else position.quantity)
     if refusal is not None or guard is None:

@@ -17,6 +17,7 @@ from replicated_exchange.oms.handlers.accounts import (
     refusal_by_orders,
     set_limits,
 )
+from replicated_exchange.oms.handlers.session_accounts import follow_lists, put_list
 from replicated_exchange.oms.handlers.users import firm_in, revoke_user
 from replicated_exchange.oms.state.exchange_state import ExchangeState
 from replicated_exchange.oms.state.order_state import SpecialOrder
@@ -55,7 +56,7 @@ def remove_sessions(state: ExchangeState, command: Command) -> list[Event]:
     """The first cancels precede SessionRemoved, so that a client gets them before its logout."""
     sessions = check_removal(state, command)
     counts = withdraw_orders(state, sessions, "")
-    ends: list[Event] = []
+    ends = [event for each in sessions for event in put_list(state, each, ())]
     for session, count in zip(sessions, counts, strict=True):
         ends.append((int(EventKind.SESSION_REMOVED), session.name, count))
         if session.is_open:
@@ -120,16 +121,19 @@ def carry_out_move(state: ExchangeState, name: str, firm: str) -> list[Event]:
     for party in kept:  # only an operator lifts them from now on
         if state.statuses.of(party, by_firm=True):
             state.statuses.set(party, int(Status.ACTIVE), by_firm=True)
+    # A list must not follow its session to another firm, whose accounts "*" would cover.
+    of_mandates = [event for each in sessions for event in put_list(state, each, ())]
     state.move_account(name, firm)
+    of_mandates += follow_lists(state, [name])
     if state.rules.still_pegs_are_not_behind:
         for symbol in state.fair_access.waiting:  # its pegged orders may have stood still
             state.listings[symbol].pegged_to = None
-    symbols = _regroup_orders(state, sessions, firm)
-    orders = sum(len(session.open_orders) for session in sessions)
+    symbols = _regroup_orders(state, name, firm)
+    orders = sum(session.count_of(name) for session in sessions)
     rows = tuple((*party, status) for party, status in kept.items())
     head = int(EventKind.ACCOUNT_MOVED), "", name, old_firm, firm
     events: list[Event] = [(*head, orders, rows, revoked)]
-    events += define_accounts(state, [name])
+    events += define_accounts(state, [name]) + of_mandates
     for symbol, status, _ in state.statuses.rows_of(int(Scope.FIRM), firm):
         party = Party(int(Scope.FIRM), firm, symbol)
         events += announce_status(state, party, status, sessions)[1:]
@@ -195,11 +199,11 @@ def kept_statuses(state: ExchangeState, account: str) -> dict[Party, int]:
     return kept
 
 
-def _regroup_orders(state: ExchangeState, sessions: list[Session], firm: str) -> list[str]:
+def _regroup_orders(state: ExchangeState, account: str, firm: str) -> list[str]:
     """Put the open orders into the self-trade groups of the firm. Return their symbols."""
     symbols: dict[str, None] = {}
-    for session in sessions:
-        for order in session.open_orders.values():
+    for session in state.sessions_with_orders_of(account):
+        for order in session.open_orders_after(0, "", account):
             if isinstance(order, SpecialOrder) and order.terms.self_trade_group:
                 order.self_trade_group = firm, order.terms.self_trade_group
                 symbols[order.symbol] = None

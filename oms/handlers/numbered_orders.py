@@ -169,7 +169,9 @@ def _refusal_of_entry(
 ) -> Refusal | None:
     """Run the checks of an EnterOrder, with the gateway's refusal after the session checks."""
     if not session.takes_orders and (
-        refused := refusal_of_session(state, session, order.symbol, order.side, order.quantity)
+        refused := refusal_of_session(
+            state, session, session, order.symbol, order.side, order.quantity
+        )
     ):
         return refused
     if refusal:

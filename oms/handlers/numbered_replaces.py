@@ -97,7 +97,7 @@ def replace_numbered_order(state: ExchangeState, command: Command) -> list[Event
     ends_because = 0
     if refused is None and not session.takes_orders:
         more = quantity - order.quantity
-        refused = refusal_of_session(state, session, order.symbol, order.side, more)
+        refused = refusal_of_session(state, session, session, order.symbol, order.side, more)
         is_disk = refused is not None and refused[0] == RejectReason.DISK_NEARLY_FULL
         if is_disk and only_reduces(order, quantity, price, None):
             refused = None

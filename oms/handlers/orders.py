@@ -33,11 +33,12 @@ from replicated_exchange.oms.state.order_state import (
     SpecialOrder,
     make_special,
 )
-from replicated_exchange.oms.state.sessions import Session
+from replicated_exchange.oms.state.sessions import Mandate, Session
 from replicated_exchange.oms.state.trading_state import Listing
 from replicated_exchange.oms.terms import as_terms
 from replicated_exchange.oms.trading import band_pauses, reports
 from replicated_exchange.oms.trading.account_checks import (
+    refusal_of_account,
     refusal_of_entry_by_account,
     refusal_of_session,
 )
@@ -75,6 +76,7 @@ _BEFORE_MEMO: Final[dict[int, int]] = {
 }
 _CANCEL_FIELDS: Final = len(CancelOrder._fields)
 """The number of fields of each command, without its optional trailing fields."""
+_CANCEL_OPTIONAL: Final = "", b"", ""
 
 
 def enter_order(state: ExchangeState, command: Command) -> list[Event]:
@@ -95,12 +97,16 @@ def enter_order(state: ExchangeState, command: Command) -> list[Event]:
     shard = session.names.use(cl_ord_id)
     if shard is None:
         return duplicate_rejected(state, session, command, cl_ord_id)
-    if not session.takes_orders:
-        refusal = refusal_of_session(state, session, symbol, side, quantity)
+    mandate = session.mandates.get(said_account, session)
+    account = mandate.account
+    is_foreign = said_account and said_account != account.account
+    if is_foreign and session.mandates and (refusal := refusal_of_account(session, said_account)):
+        return rejected(state, command, refusal)  # the statuses of the own account do not matter
+    if mandate.statuses or not session.takes_orders:
+        refusal = refusal_of_session(state, session, mandate, symbol, side, quantity)
         if refusal is not None:
             return rejected(state, command, refusal)
-    account = session.account
-    if said_account and said_account != account.account:
+    if is_foreign:
         unknown = RejectReason.UNKNOWN_ACCOUNT, said_account, account.account
         return rejected(state, command, unknown)
     listing = state.listings.get(symbol)
@@ -115,13 +121,13 @@ def enter_order(state: ExchangeState, command: Command) -> list[Event]:
         order.group_id = AUTO_ROUTED_GROUP
     refusal, is_special = None, False
     if terms is None and is_plain_order(listing, account, side, order_type, tif, quantity, price):
-        if session.guard is not None:
-            refusal = refusal_of_entry_by_account(state, session.guard, order, listing)
+        if mandate.guard is not None:
+            refusal = refusal_of_entry_by_account(state, mandate.guard, order, listing)
     else:
         is_special = terms is not None or is_special_kind(order_type, tif)
         if is_special:
             order = make_special(order, () if terms is None else terms, account.firm)
-        refusal = refusal_of_entry(state, order, listing, session)
+        refusal = refusal_of_entry(state, order, listing, mandate)
         if refusal is None and not is_special:
             is_special = band_pauses.insists(state, listing, order)
     if refusal is not None:
@@ -160,20 +166,20 @@ def refuse_order(state: ExchangeState, command: Command, refusal: Refusal) -> li
 
 
 def refusal_of_entry(
-    state: ExchangeState, order: Order, listing: Listing, session: Session
+    state: ExchangeState, order: Order, listing: Listing, mandate: Mandate
 ) -> Refusal | None:
     """Run all checks on a new order that is not plain or has failed the fast checks."""
-    refusal = refusal_of_order(state, order, listing, session)
-    if refusal is None and session.guard is not None:
-        return refusal_of_entry_by_account(state, session.guard, order, listing)
+    refusal = refusal_of_order(state, order, listing, mandate)
+    if refusal is None and mandate.guard is not None:
+        return refusal_of_entry_by_account(state, mandate.guard, order, listing)
     return refusal
 
 
 def refusal_of_order(
-    state: ExchangeState, order: Order, listing: Listing, session: Session
+    state: ExchangeState, order: Order, listing: Listing, mandate: Mandate
 ) -> Refusal | None:
     """The checks of a new order before those of its account."""
-    account, now_ns = session.account, state.last_time_ns
+    account, now_ns = mandate.account, state.last_time_ns
     refusal = first_refusal(checks_for(CHECKS, state, order), order, listing, account)
     refusal = refusal and band_pauses.reconsider(state, listing, order, refusal)
     refusal = refusal or refusal_of_worst_value(order, listing, account, state.rules)
@@ -267,11 +273,17 @@ def meets_many(
 
 
 def cancel_order(state: ExchangeState, command: Command) -> list[Event]:
-    said_order_id = ""
-    if len(command) > _CANCEL_FIELDS:
-        if len(command) == _CANCEL_FIELDS + 2:
-            return with_memo(cancel_order(state, command[:-1]), command)
-        command, said_order_id = command[:-1], command[-1]
+    more = len(command) - _CANCEL_FIELDS
+    if more <= 0:
+        return _cancel(state, command, "", "")
+    said_order_id, memo, said_account = tuple(command[_CANCEL_FIELDS:]) + _CANCEL_OPTIONAL[more:]
+    events = _cancel(state, command[:_CANCEL_FIELDS], said_order_id, said_account)
+    return with_memo(events, command, memo)
+
+
+def _cancel(
+    state: ExchangeState, command: Command, said_order_id: str, said_account: str
+) -> list[Event]:
     _, owner, msg_seq_num, cl_ord_id, orig_cl_ord_id, symbol, side = command
     order = find_order_to_change(state, owner, msg_seq_num, cl_ord_id, orig_cl_ord_id)
     if not isinstance(order, Order):
@@ -280,33 +292,47 @@ def cancel_order(state: ExchangeState, command: Command) -> list[Event]:
     if symbol != order.symbol or side != order.side or is_other:
         refusal = mismatch(order, symbol=symbol, side=side, order_id=said_order_id)
         return change_refused(state, command, CancelRejectedResponseTo.CANCEL, refusal)
+    # A session with one account has always been free to send any Account(1) in a cancel.
+    if said_account not in ("", order.account) and (session := state.sessions[owner]).mandates:
+        refusal = refusal_of_other_account(session, order, said_account)
+        return change_refused(state, command, CancelRejectedResponseTo.CANCEL, refusal)
     return cancel_open_order(state, order, _USER, cl_ord_id)
 
 
-def with_memo(events: list[Event], command: Command) -> list[Event]:
-    """Put the memo with which a CancelOrder or ReplaceOrder ends into its answer."""
-    for at, event in enumerate(events if command[-1] else ()):
+def refusal_of_other_account(session: Session, order: Order, account: str) -> Refusal:
+    """Reject a request that names another account than that of its order."""
+    return refusal_of_account(session, account) or mismatch(order, account=account)
+
+
+def with_memo(events: list[Event], command: Command, memo: bytes) -> list[Event]:
+    """Put the memo of a CancelOrder or ReplaceOrder into its answer."""
+    for at, event in enumerate(events if memo else ()):
         if event[0] in _BEFORE_MEMO and (event[1], event[2]) == (command[1], command[3]):
             place = _BEFORE_MEMO[event[0]]
             empty = ((),) * (place - len(event))
-            events[at] = (*event[:place], *empty, command[-1], *event[place + 1 :])
+            events[at] = (*event[:place], *empty, memo, *event[place + 1 :])
             break
     return events
 
 
 def cancel_orders(state: ExchangeState, command: Command) -> list[Event]:
-    _, owner, msg_seq_num, cl_ord_id, symbol, side = command
-    session = state.session_that_asks(owner, msg_seq_num)
+    _, owner, msg_seq_num, cl_ord_id, symbol, side, *named = command
+    session, account = state.session_that_asks(owner, msg_seq_num), "".join(named)
     refusal = refusal_of_choice(state, symbol, side) or refusal_of_one_more(state, owner)
     if session is None:
         refusal = RejectReason.UNKNOWN_SESSION, owner, ""
     elif session.names.use(cl_ord_id) is None:
         refusal = RejectReason.DUPLICATE_CL_ORD_ID, cl_ord_id, ""
+    else:
+        refusal = refusal or refusal_of_account(session, account)
+        account = session.only(account)
     head = (int(EventKind.ORDERS_CANCELED), owner, cl_ord_id, symbol, side, 0)
     if refusal is not None:
         return [head + reports.reason_fields(refusal)]
     reason, sides, answer = CancelReason.MASS_CANCEL, SIDES_OF[side], (*head, 0, "", "")
-    return start_cancel(state, reason, session=owner, symbol=symbol, sides=sides, answer=answer)
+    return start_cancel(
+        state, reason, session=owner, symbol=symbol, sides=sides, answer=answer, account=account
+    )
 
 
 def refusal_of_choice(state: ExchangeState, symbol: str, side: int) -> Refusal | None:

@@ -21,7 +21,6 @@ from replicated_exchange.oms.price import format_exactly
 from replicated_exchange.oms.state.exchange_state import ExchangeState
 from replicated_exchange.oms.state.operator_tasks import LedgerUse, Needs
 from replicated_exchange.oms.state.paper_accounts import CLOSING_NOTE, RESET_NOTE, PaperRecord
-from replicated_exchange.oms.state.sessions import Session
 from replicated_exchange.oms.state.users import User
 from replicated_exchange.oms.trading.cancels import continue_cancels
 from replicated_exchange.oms.trading.competition import book_balances
@@ -57,10 +56,6 @@ def _assets(state: ExchangeState, name: str) -> str:
     return " and ".join(cash + [f"{count:,} position{'s' * (count > 1)}"] * bool(count))
 
 
-def _sessions(state: ExchangeState, name: str) -> list[Session]:
-    return [state.sessions[each] for each in state.sessions_of.get(name, ())]
-
-
 def refusal_of_owner(state: ExchangeState, user: User) -> str:
     """Why this user can neither reset nor close the account."""
     name = user.account
@@ -69,7 +64,8 @@ def refusal_of_owner(state: ExchangeState, user: User) -> str:
     if name not in state.customers.accounts or user.name != name.lower():
         return f"only the customer who has opened an account by a sign-up can do this: {_ASK}"
     traders = [each.name for each in state.users.of(name) if each.role == UserRole.TRADER]
-    if traders != [user.name] or sum(not each.is_removed for each in _sessions(state, name)) > 1:
+    sessions = (state.sessions[each] for each in state.sessions_trading_for(name))
+    if traders != [user.name] or sum(not each.is_removed for each in sessions) > 1:
         return f"you are not the only trader of the account: {_ASK}"
     parties = (
         Party(int(Scope.ACCOUNT), name, ""),
@@ -130,7 +126,7 @@ def refusal_of_closing(state: ExchangeState, name: str) -> str:
                 f"the account has {assets}, and is no paper account: close its positions and "
                 "have its cash paid out first"
             )
-        if any(each.open_orders for each in _sessions(state, name)):
+        if state.open_orders_of(name):
             return "the account has open orders: cancel them first"
     return _refusal_by_settlement(state, name)
 
@@ -142,7 +138,7 @@ def _can_book(state: ExchangeState, name: str) -> bool:
         require(state, Needs(int(LedgerUse.ALL_ACCOUNTS), symbols))
     except NotNow:
         return False
-    return not any(each.open_orders for each in _sessions(state, name))
+    return not state.open_orders_of(name)
 
 
 def _book(state: ExchangeState, name: str, cash: int, note: str, *reset_ns: int) -> list[Event]:
@@ -155,7 +151,7 @@ def _book(state: ExchangeState, name: str, cash: int, note: str, *reset_ns: int)
 
 def reset(state: ExchangeState, name: str) -> list[Event]:
     """Cancel all orders, and then book all of the reset or nothing."""
-    withdraw_orders(state, _sessions(state, name), "")
+    withdraw_orders(state, state.sessions_with_orders_of(name), "", name)
     events = continue_cancels(state)
     if _can_book(state, name):
         events += _book(state, name, state.signups.rules.cash, RESET_NOTE, state.last_time_ns)

@@ -62,7 +62,7 @@ def _by_name(to: CancelRejectedResponseTo, state: ExchangeState, command: Comman
     fields = fields_of(command)
     _use_name(state, fields)
     events = orders.change_refused(state, command, to, REFUSAL)
-    return orders.with_memo(events, command) if "memo" in fields else events
+    return orders.with_memo(events, command, fields.get("memo", b""))
 
 
 def _by_id(to: CancelRejectedResponseTo, state: ExchangeState, command: Command) -> list[Event]:
@@ -74,7 +74,7 @@ def _by_id(to: CancelRejectedResponseTo, state: ExchangeState, command: Command)
 
 def _mass_cancel(state: ExchangeState, command: Command) -> list[Event]:
     _use_name(state, fields_of(command))
-    head = int(EventKind.ORDERS_CANCELED), command[1], *command[3:], 0
+    head = int(EventKind.ORDERS_CANCELED), command[1], *command[3:6], 0
     return [head + reports.reason_fields(REFUSAL)]
 
 

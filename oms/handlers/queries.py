@@ -55,23 +55,27 @@ def query_orders(state: ExchangeState, command: Command) -> list[Event]:
     """Each page counts all matching orders for `total` and `remaining`. With a filter that visits
     all orders of the session. An index would slow every order entry, for a query that is used after
     a disconnect."""
-    _, owner, msg_seq_num, request_id, symbol, side, after_order_id = command
+    _, owner, msg_seq_num, request_id, symbol, side, after_order_id, *named = command
     session = state.session_that_asks(owner, msg_seq_num)
     if session is None:
         return []
     through = state.last_order_reference_number
     after = min(max(after_order_id, 0), through)
-    later = session.count_orders(after, through, symbol, side) if side in (0, BUY, SELL) else 0
+    account = "".join(named)
+    choice = symbol, side, account
+    is_valid = side in (0, BUY, SELL) and (not account or session.trades_for(account))
+    later = session.count_orders(after, through, *choice) if is_valid else 0
     listed = min(later, ORDERS_PER_PAGE)
-    visits = len(session.open_orders) if symbol or side else 0
+    visits = len(session.open_orders) if symbol or side or session.only(account) else 0
     charge(state, visits // VISITS_PER_UNIT)
     if not listed:
-        nothing = reports.without_order(EventKind.ORDER_LISTED, owner, "", "", symbol, side)
+        foreign = "" if session.trades_for(account) else account
+        nothing = reports.without_order(EventKind.ORDER_LISTED, owner, "", foreign, symbol, side)
         return [(*nothing, request_id, 0, 0)]
-    total = session.count_orders(0, after, symbol, side) + later
+    total = session.count_orders(0, after, *choice) + later
     order_ids: list[int] = []
     while len(order_ids) < listed:
-        found, _, after = session.look_through(after, through, _WINDOW, symbol, side)
+        found, _, after = session.look_through(after, through, _WINDOW, *choice)
         order_ids += found
     return [
         _described(EventKind.ORDER_LISTED, session.open_orders[each], request_id, total, later - n)

@@ -8,6 +8,7 @@ from replicated_exchange.oms.commands import Command
 from replicated_exchange.oms.events import Event
 from replicated_exchange.oms.handlers.accounts import RefusedError, add_to_ledger, find
 from replicated_exchange.oms.handlers.kyc import submit_new_accounts
+from replicated_exchange.oms.handlers.session_accounts import follow_lists
 from replicated_exchange.oms.state.exchange_state import ExchangeState
 from replicated_exchange.oms.state.reference_data import (
     Account,
@@ -55,6 +56,7 @@ def add_reference_data(state: ExchangeState, command: Command) -> list[Event]:
     events = [] if state.system_hours_ended else events
     events += define_accounts(state, (account.account for account in added))
     events += define_sessions(state, defined)
+    events += follow_lists(state, [account.account for account in added])
     return events + opened + report_accounts(state, with_new_sessions)
 
 
@@ -83,8 +85,6 @@ def change_accounts(state: ExchangeState, command: Command) -> list[Event]:
         if problems := account_problems(account):
             raise RefusedError("; ".join(problems))
         changed[name] = account
-    state.accounts.update(changed)
-    for name, account in changed.items():
-        for session in state.sessions_of.get(name, ()):
-            state.sessions[session].account = account
+    for account in changed.values():
+        state.replace_account(account)
     return define_accounts(state, changed)

@@ -18,6 +18,7 @@ from replicated_exchange.oms.handlers.orders import (
     find_order_to_change,
     meets_many,
     mismatch,
+    refusal_of_other_account,
     report_executions,
     with_memo,
 )
@@ -66,15 +67,23 @@ from replicated_exchange.oms.trading.turn_rules import only_reduces
 _REPLACE: Final = CancelRejectedResponseTo.REPLACE
 _PLAIN_FIELDS: Final = len(ReplaceOrder._fields)
 """The number of fields before the optional terms."""
-_ALL_FIELDS: Final = _PLAIN_FIELDS + 3
+_OPTIONAL: Final = None, "", b"", ""
 
 
 def replace_order(state: ExchangeState, command: Command) -> list[Event]:
-    fields, said_order_id = None, ""
-    if len(command) != _PLAIN_FIELDS:
-        if len(command) == _ALL_FIELDS:
-            return with_memo(replace_order(state, command[:-1]), command)
-        command, fields, said_order_id = _taken_apart(command)
+    if len(command) == _PLAIN_FIELDS:
+        return _replace(state, command, None, "", "")
+    plain, fields, said_order_id, memo, said_account = _taken_apart(command)
+    return with_memo(_replace(state, plain, fields, said_order_id, said_account), plain, memo)
+
+
+def _replace(
+    state: ExchangeState,
+    command: Command,
+    fields: Sequence[int] | None,
+    said_order_id: str,
+    said_account: str,
+) -> list[Event]:
     _, owner, msg_seq_num, cl_ord_id, original, symbol, side, order_type, tif, quantity, price = (
         command
     )
@@ -92,9 +101,14 @@ def replace_order(state: ExchangeState, command: Command) -> list[Event]:
     terms = None if fields is None else terms_that_change(order, as_terms(fields))
     session = state.sessions[owner]
     refusal = refusal_while_routed(state, order) if state.routing.parents else None
-    if refusal is None and not session.takes_orders:
+    if refusal is None and said_account and said_account != order.account:
+        refusal = refusal_of_other_account(session, order, said_account)
+    mandate = session.mandate_for(order.account)
+    if refusal is None and (mandate.statuses or not session.takes_orders):
         more, reduces = quantity - order.quantity, only_reduces(order, quantity, price, terms)
-        refusal = refusal_of_session(state, session, order.symbol, order.side, more, reduces)
+        refusal = refusal_of_session(
+            state, session, mandate, order.symbol, order.side, more, reduces
+        )
     if refusal is None and (
         symbol != order.symbol
         or side != order.side
@@ -117,22 +131,20 @@ def replace_order(state: ExchangeState, command: Command) -> list[Event]:
 
 def replace_by_late_order(state: ExchangeState, command: Command) -> list[Event]:
     """Reject a ReplaceOrder that waited through an outage. The original order is unchanged."""
-    if len(command) == _ALL_FIELDS:
-        return with_memo(replace_by_late_order(state, command[:-1]), command)
-    command, _, _ = _taken_apart(command)
+    command, _, _, memo, _ = _taken_apart(command)
     found = find_order_to_change(state, *command[1:5])
     refusal = (RejectReason.EXCHANGE_WAS_AWAY, "", "") if isinstance(found, Order) else found
-    return change_refused(state, command, _REPLACE, refusal)
+    return with_memo(change_refused(state, command, _REPLACE, refusal), command, memo)
 
 
-def _taken_apart(command: Command) -> tuple[Command, Sequence[int] | None, str]:
-    """Split a ReplaceOrder into its fixed fields, its terms (None if absent) and the specified
-    order_id ("" if absent)."""
+def _taken_apart(command: Command) -> tuple[Command, Sequence[int] | None, str, bytes, str]:
+    """Split a ReplaceOrder into its fixed fields, its terms (None if absent), and its order_id,
+    memo and account (empty if absent)."""
     more = len(command) - _PLAIN_FIELDS
-    if not 0 <= more <= 2:
+    if not 0 <= more <= len(_OPTIONAL):
         raise ValueError(f"wrong number of values to unpack: {command!r}")
-    terms, order_id = tuple(command[_PLAIN_FIELDS:]) + (None, "")[more:]
-    return command[:_PLAIN_FIELDS], terms, order_id
+    terms, order_id, memo, account = tuple(command[_PLAIN_FIELDS:]) + _OPTIONAL[more:]
+    return command[:_PLAIN_FIELDS], terms, order_id, memo, account
 
 
 def terms_that_change(order: Order, terms: Terms) -> Terms | None:
@@ -159,7 +171,7 @@ def refusal_of_replace(
     has_terms = terms is not None or isinstance(order, SpecialOrder)
     is_plain = not has_terms and not order.cum_qty
     passes = is_plain and is_plain_order(listing, account, side, order_type, tif, quantity, price)
-    guard = state.sessions[order.owner].guard
+    guard = state.sessions[order.owner].mandate_for(order.account).guard
     if passes and guard is None:
         return None
     changes_book = terms is not None and terms.in_midpoint_book != in_midpoint_book(order)

@@ -83,7 +83,9 @@ def _open_session(state: ExchangeState, account: str) -> list[Event]:
     if not account or name in state.sessions:
         return []
     state.guard_session(state.add_session(name, account))
-    has_others = state.rules.describes_first_users and len(state.sessions_of[account]) > 1
+    has_others = (
+        state.rules.describes_first_users and len(state.sessions_with_orders_of(account)) > 1
+    )
     return define_sessions(state, [name]) + report_accounts(state, [account] * has_others)
 
 

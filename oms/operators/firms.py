@@ -8,8 +8,8 @@ from typing import Final
 from replicated_exchange.oms.accounts.limits import Scope, Status
 from replicated_exchange.oms.accounts.statuses import Party
 from replicated_exchange.oms.audience import Audience
-from replicated_exchange.oms.commands import Command, CommandKind
-from replicated_exchange.oms.handlers import firms, members
+from replicated_exchange.oms.commands import ALL_OF_THE_FIRM, Command, CommandKind
+from replicated_exchange.oms.handlers import firms, members, session_accounts
 from replicated_exchange.oms.operators.declaration import OperatorCommand, Sender
 from replicated_exchange.oms.operators.settings import table_text
 from replicated_exchange.oms.state.exchange_state import ExchangeState
@@ -33,12 +33,36 @@ def _move_rows(state: ExchangeState, command: Command) -> Iterator[str]:
         party, word = Party(int(Scope.ACCOUNT), name, symbol), Status(status).name.lower()
         cancels = "; its open orders are canceled" if status == Status.HALTED else ""
         yield f"{party.describe()}: {word} while firm {firm} is{cancels}"
+    for session in state.sessions_with_orders_of(name):
+        if session.account.account == name and session.account_list:
+            yield f"session {session.name}: loses its further accounts, and their open orders"
+        elif session.account.account != name and session.trades_for(name):
+            yield f"session {session.name}: loses account {name}, and its open orders"
     if len(state.accounts_of[old_firm]) == 1:
         yield (
             f"firm {old_firm}: is removed, with the limits and statuses that it has set for itself"
         )
     for user in members.revoked_users(state, name):
         yield f"user {user}: revoked, because firm {old_firm} is removed"
+
+
+def _list_text(name: str, accounts: Sequence[str] | int) -> str:
+    count = accounts if isinstance(accounts, int) else len(accounts)
+    if isinstance(accounts, int) or count > 1:
+        return f"apply: {name} trades for {count:,} further accounts"
+    whom = "all accounts of its firm" if tuple(accounts) == ALL_OF_THE_FIRM else "".join(accounts)
+    return f"apply: {name} trades for {whom or 'no further account'}"
+
+
+def _list_rows(state: ExchangeState, command: Command) -> Iterator[str]:
+    _, name, accounts = command
+    return (f"session {name} for account {each}" for each in accounts if accounts[1:])
+
+
+def _only_narrows(state: ExchangeState, command: Command) -> bool:
+    _, name, accounts = command
+    listed = state.sessions[name].account_list if name in state.sessions else {}
+    return ALL_OF_THE_FIRM[0] in listed or listed.keys() >= set(accounts)
 
 
 def _status_text(scope: int, name: str, symbol: str, status: int) -> str:
@@ -71,6 +95,17 @@ COMMANDS: Final = (
         rows=lambda _, command: (f"session {name}" for name in command[1] if command[1][1:]),
         alone=True,
         audience=Audience.ALL_ROLES,
+    ),
+    OperatorCommand(
+        kind=CommandKind.SET_SESSION_ACCOUNTS,
+        handler=session_accounts.set_session_accounts,
+        text=_list_text,
+        alone=_only_narrows,
+        audience=Audience.ALL_ROLES,
+        check=session_accounts.check_accounts,
+        rows=_list_rows,
+        overtakes=lambda done, waiting: waiting[:2] == done[:2],
+        is_idempotent=True,
     ),
     OperatorCommand(
         kind=CommandKind.SET_STATUS_AS_FIRM,

@@ -37,10 +37,11 @@ def sessions_with_orders(state: ExchangeState, lost: LostCancel) -> Iterator[str
     is_known = lost.scope in tuple(Scope) and (not lost.symbol or lost.symbol in state.listings)
     if is_known and state.number_base < lost.through <= state.last_order_reference_number:
         for session in sessions_of(state, lost.party):
-            if session.count_orders(0, lost.through, lost.symbol, 0):
+            if session.count_orders(0, lost.through, lost.symbol, 0, lost.party.account):
                 yield session.name
 
 
 def cancel_again(state: ExchangeState, lost: LostCancel) -> list[Event]:
-    queue_halts(state, [*sessions_with_orders(state, lost)], lost.symbol, lost.through)
+    names = [*sessions_with_orders(state, lost)]
+    queue_halts(state, names, lost.symbol, lost.through, lost.party.account)
     return continue_cancels(state)

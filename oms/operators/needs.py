@@ -25,6 +25,7 @@ _BY_KIND: Final[dict[int, Needs]] = {
     Kind.MOVE_ACCOUNT: Needs(_SOME, _EVERY),
     Kind.BUST_TRADE: Needs(_ALL, _EVERY),  # finding its instrument would take as long as the bust
     Kind.ADD_REFERENCE_DATA: Needs(_SOME),
+    Kind.SET_SESSION_ACCOUNTS: Needs(_SOME),
     Kind.ADJUST_POSITIONS: Needs(_SOME),
     Kind.TRANSFER_ASSETS: Needs(_SOME),
     Kind.BOOK_AGAIN: Needs(_SOME),

@@ -9,7 +9,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from dataclasses import replace
-from typing import Final, NamedTuple, TypeAlias
+from functools import partial
+from typing import Any, Final, NamedTuple, TypeAlias
 
 from replicated_exchange.oms.accounts.fee_rates import RateRow, Schedule, row_problem
 from replicated_exchange.oms.accounts.fees import Fees
@@ -21,6 +22,7 @@ from replicated_exchange.oms.commands import CommandKind as Kind
 from replicated_exchange.oms.events import Event, EventKind
 from replicated_exchange.oms.events.kyc import KycState
 from replicated_exchange.oms.handlers import accounts, kyc, members
+from replicated_exchange.oms.handlers.session_accounts import put_list
 from replicated_exchange.oms.operators.turns import follow
 from replicated_exchange.oms.partitions.topics import SOME_ACCOUNTS, Messages, Number
 from replicated_exchange.oms.state.clearing import ClearingTerms, Switches
@@ -76,6 +78,7 @@ class CommonAccount(NamedTuple):
     block: str | None
     quote_rules: tuple[Number, ...]
     sessions: tuple[tuple[str, bool], ...]  # with whether each is removed
+    account_lists: tuple[tuple[str, tuple[str, ...]], ...] = ()  # of those sessions that have one
 
 
 class CommonUser(NamedTuple):
@@ -235,7 +238,16 @@ def read_account(state: ExchangeState, target: int, name: str) -> CommonAccount:
         state.bookings.blocks.get(name),
         tuple(guard.rules) if guard else (),
         tuple((each, state.sessions[each].is_removed) for each in sessions),
+        tuple(
+            (each, (*listed,)) for each in sessions if (listed := state.sessions[each].account_list)
+        ),
     )
+
+
+def _account_to_send(state: ExchangeState, target: int, name: str) -> Any:
+    """Programs of release 1652e47a fail on `account_lists`, which is empty beside them."""
+    common = read_account(state, target, name)
+    return common if common.account_lists else common[:-1]
 
 
 def _take_account(
@@ -274,6 +286,7 @@ def _take_account(
     if state.ledger is not None:
         yield from _take_sub_account(state, state.ledger, ours, common)
     yield from _take_sessions(state, ours, common)
+    yield from _take_account_lists(state, common)
     yield from book_unbooked(state, name)
     if is_new and common.is_customer:
         add_customer(state, name)
@@ -319,6 +332,17 @@ def _take_sessions(
         yield from follow(state, (int(Kind.ADD_REFERENCE_DATA), (), (), added), is_checked=False)
     removed = tuple(each for each, removed in changed if removed)
     yield from _follow_if(state, bool(removed), Kind.REMOVE_SESSIONS, removed)
+
+
+def _take_account_lists(state: ExchangeState, common: CommonAccount) -> Iterator[Event]:
+    """A list may name accounts that arrive later. Their mandates start then."""
+    lists = dict(common.account_lists)
+    for name in state.sessions_of.get(common.account.account, ()):
+        session, accounts = state.sessions[name], lists.get(name, ())
+        if accounts != tuple(session.account_list) and not session.is_removed:
+            command = int(Kind.SET_SESSION_ACCOUNTS), name, accounts
+            yield from follow(state, command, partial(put_list, state, session, accounts))
+            yield from continue_cancels(state)
 
 
 def doubt_sessions(state: ExchangeState) -> None:
@@ -379,7 +403,7 @@ def _take_role(state: ExchangeState, source: int, name: str, role: _Role) -> lis
 COMMON: Final = (
     Messages(Topic.RULES, CommonRules, read_rules, _take_rules, is_of_home=True),
     Messages(Topic.FIRM, CommonFirm, read_firm, _take_firm, is_of_home=True),
-    Messages(Topic.ACCOUNT, CommonAccount, read_account, _take_account, is_of_home=True),
+    Messages(Topic.ACCOUNT, CommonAccount, _account_to_send, _take_account, is_of_home=True),
     Messages(Topic.USER, CommonUser, read_user, _take_user, is_of_home=True),
     Messages(Topic.ROLE, _Role, read_role, _take_role, is_of_home=True),
 )

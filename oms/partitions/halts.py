@@ -88,7 +88,7 @@ def _cancel_for_ended_halt(state: ExchangeState, name: str, level: int) -> list[
 
 
 def _cancel_orders_of(state: ExchangeState, party: Party) -> list[Event]:
-    counts = withdraw_orders(state, sessions_of(state, party), "")
+    counts = withdraw_orders(state, sessions_of(state, party), "", party.account)
     return continue_cancels(state) if any(counts) else []
 
 

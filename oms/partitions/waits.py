@@ -23,6 +23,7 @@ from replicated_exchange.oms.state.names import NAMES_NO_ORDER, Names, number_na
 from replicated_exchange.oms.state.order_state import Order
 from replicated_exchange.oms.state.partitions import Attempt, CashLacking, Purpose, Topic, line_of
 from replicated_exchange.oms.state.sessions import Session
+from replicated_exchange.oms.trading.mandates import account_of_command
 from replicated_exchange.oms.trading.work import spend
 
 MAY_WAIT: Final = frozenset(
@@ -68,8 +69,9 @@ def carry_out(
     session = state.sessions.get(command[1]) if command[0] in MAY_WAIT or allocates else None
     if session is None or session.guard is None:
         return handler(state, command)
-    partitions, names, allowance = state.partitions, session.names, _allowance_of(session.guard)
-    account = session.account.account
+    account = account_of_command(state, session, command)
+    partitions, names, guard = state.partitions, session.names, session.mandate_for(account).guard
+    allowance = _allowance_of(guard)
     try:
         partitions.attempt = Attempt.FIRST
         if session.name in partitions.retries:
@@ -79,7 +81,7 @@ def carry_out(
         return handler(state, command)
     except CashLacking as lacking:
         for name, value in zip(_ALLOWANCE, allowance, strict=True):
-            setattr(session.guard, name, value)
+            setattr(guard, name, value)
         _wait(state, session, command, lacking)
         return []
     finally:

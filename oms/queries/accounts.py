@@ -138,7 +138,7 @@ def balances_of(state: ExchangeState, name: str) -> answers.Balances | None:
     held = account.positions.items()
     return {
         "is_counted": True,
-        "sessions": list(state.sessions_of.get(name, ())),
+        "sessions": state.sessions_trading_for(name),
         "cash": clamped(account.cash),
         "equity": clamped(account.equity),
         "positions": {symbol: clamped(each.quantity) for symbol, each in held if each.quantity},

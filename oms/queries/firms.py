@@ -101,7 +101,7 @@ def _called(state: ExchangeState, firm: str) -> list[str]:
 
 
 def _account(state: ExchangeState, name: str) -> dict[str, Any]:
-    sessions = [state.sessions[each] for each in state.sessions_of.get(name, ())]
+    sessions = [state.sessions[each] for each in state.sessions_trading_for(name)]
     sessions = [each for each in sessions if not each.is_removed]
     statuses = _statuses(state, Scope.ACCOUNT, name)
     for session in sessions:
@@ -116,7 +116,7 @@ def _account(state: ExchangeState, name: str) -> dict[str, Any]:
         **row,
         "limits": [] if ledger is None else _limits(state, ledger.accounts[name]),
         "call": () if ledger is None else call_facts(state, ledger.accounts[name]),
-        "sessions": [(each.name, each.is_open, len(each.open_orders)) for each in sessions],
+        "sessions": [(each.name, each.is_open, each.count_of(name)) for each in sessions],
         "statuses": statuses,
     }
 

@@ -11,6 +11,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
 from replicated_exchange.oms.accounts.limits import Status
+from replicated_exchange.oms.events import OrderListed
 from replicated_exchange.oms.handlers.accounts import no_such
 from replicated_exchange.oms.state.customers_idle import if_awake
 from replicated_exchange.oms.state.exchange_state import ExchangeState
@@ -26,6 +27,7 @@ if TYPE_CHECKING:
 ORDERS_PER_PAGE: Final = 2_000
 NAMED_ORDERS_MAX: Final = 100
 SESSIONS_OF_ACCOUNT_MAX: Final = 1_000
+_ACCOUNT: Final = OrderListed._fields.index("account")
 _VISITS_PER_STEP: Final = 2_048
 _ORDERS_PER_STEP: Final = 50
 
@@ -53,11 +55,11 @@ def open_orders_page(
     first = state.sessions[_known("session", after_session, state)].place if after_session else 0
     orders: list[Any] = []
     total, has_more, through = 0, False, state.last_order_reference_number
-    counts_by_visits = bool(symbol or side) and not after_session
     for each in sessions:
+        counts_by_visits = bool(symbol or side or each.only(account)) and not after_session
         after = after_order_id if each.name == after_session else 0
         while each.place >= first and (counts_by_visits or not has_more):
-            window = each.look_through(after, through, _VISITS_PER_STEP, symbol, side)
+            window = each.look_through(after, through, _VISITS_PER_STEP, symbol, side, account)
             if not window.visited:
                 break
             after, room = window.last, 0 if has_more else most - len(orders)
@@ -95,7 +97,8 @@ def known_orders(
         ),
         sessions,
     )
-    return [each for each in found if each][:NAMED_ORDERS_MAX]
+    own = (each for each in found if each and account in ("", each[_ACCOUNT]))
+    return [*own][:NAMED_ORDERS_MAX]
 
 
 @Stepwise
@@ -131,14 +134,15 @@ def _selected(
         return state.session_list.copy()
     names: Iterable[str] = [session]
     if account and not session:
-        names = state.sessions_of.get(account, ())
+        names = [each.name for each in state.sessions_with_orders_of(account)]
     elif not session:
         names = [each.name for each in state.session_list if each.account.firm == firm]
     found = yield from mapped(state.sessions.__getitem__, names)
     fitting = (
         each
         for each in found
-        if firm in ("", each.account.firm) and account in ("", each.account.account)
+        if firm in ("", each.mandate_for(account).account.firm)
+        and account in ("", each.mandate_for(account).account.account)
     )
     return sorted(fitting, key=lambda each: each.place)
 
@@ -192,6 +196,6 @@ def session_facts(state: ExchangeState, name: str) -> answers.Session | None:
 
 def sessions_of_account(state: ExchangeState, account: str) -> answers.Sessions:
     """The first sessions of an account, and their total number."""
-    names = state.sessions_of.get(account, [])
+    names = state.sessions_trading_for(account)
     rows = [session_facts(state, name) for name in names[:SESSIONS_OF_ACCOUNT_MAX]]
     return {"total": len(names), "sessions": [each for each in rows if each]}

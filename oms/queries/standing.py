@@ -40,8 +40,10 @@ def web_gateways(state: ExchangeState, sessions: str, *names: str) -> list[str]:
 
 def session_accounts(state: ExchangeState, sessions: str, *names: str) -> list[tuple[str, str]]:
     """(session, account) of those of these sessions that are defined, or were removed. A session
-    never changes its account. `sessions` is as above."""
-    _check_all(sessions)
+    never changes its own account. `sessions` is as above, or alone the name of one session."""
+    if names:
+        _check_all(sessions)
+    names = names or (sessions,)
     found = filter(None, map(state.sessions.get, _bounded(names)))
     return [(session.name, session.account.account) for session in found]
 

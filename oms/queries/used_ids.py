@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Final
 
 from replicated_exchange.oms.state.linked_orders import LIST_NAME
 from replicated_exchange.oms.state.order_state import LinkedOrder, Order
+from replicated_exchange.oms.trading.mandates import account_with_allocation
 
 if TYPE_CHECKING:
     from replicated_exchange.oms.state.exchange_state import ExchangeState
@@ -33,7 +34,7 @@ def use_of_ids(state: ExchangeState, owner: str, only_open: int, *names: str) ->
 
     def use_of(name: str) -> int:
         if name.startswith(ALLOCATION_NAME):
-            return USED * (name[1:] in state.clearing.allocations.get(session.account.account, ()))
+            return USED * bool(account_with_allocation(state, session, name[1:]))
         if name.startswith(LIST_NAME) and (owner, name[1:]) in state.lists.open:
             return OF_AN_ORDER
         order = session.names.target(name)

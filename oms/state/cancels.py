@@ -18,7 +18,7 @@ from replicated_exchange.oms.commands import ALL_GROUPS, as_tuples
 from replicated_exchange.oms.events import CancelReason, Event
 from replicated_exchange.oms.state.ex_dividend import ExDividend
 from replicated_exchange.oms.state.ex_split import ExSplit
-from replicated_exchange.oms.state.order_state import Order
+from replicated_exchange.oms.state.order_state import Order, mandate_name
 
 CANCELED_TOGETHER = 200
 """Most orders that mass cancels remove per timestamp, that is, per log entry."""
@@ -72,12 +72,19 @@ class Cancel(NamedTuple):
     turns_after: int = 0
     skipped: tuple[Any, ...] = ()
     adjustment: tuple[int, ...] = ()  # an ExDividend or ExSplit: the orders that follow it stay
+    account: str = ""  # "": all; only in a session with several accounts
 
     @property
     def lane(self) -> tuple[int, str | None, str]:
         """The cancels of one lane share one turn. All requests of a session have one lane."""
-        symbol = "" if self.reason == CancelReason.MASS_CANCEL else self.symbol
-        return self.reason, None if self.is_for_all else self.session, symbol
+        if self.reason == CancelReason.MASS_CANCEL:
+            return self.reason, None if self.is_for_all else self.session, ""
+        return self.reason, None if self.is_for_all else self.whose, self.symbol
+
+    @property
+    def whose(self) -> str:
+        """A name for the orders of the session, or for those of one of its accounts."""
+        return mandate_name(self.session, self.account) if self.account else self.session
 
     @property
     def is_request(self) -> bool:
@@ -85,11 +92,11 @@ class Cancel(NamedTuple):
         return self.is_for_all or self.reason == CancelReason.MASS_CANCEL
 
     def values(self) -> tuple[Any, ...]:
-        """The fields; those since rules 5 or 6 only if one of them is in use."""
-        if self.adjustment:
-            return tuple(self)
+        """The fields; those since rules 5, 6 or 8 only if one of them is in use."""
+        if self.account or self.adjustment:
+            return self[: None if self.account else -1]
         of_rules_4 = self._fields.index("has_lane")
-        return self[:-1] if any(self[of_rules_4:]) else self[:of_rules_4]
+        return self[:-2] if any(self[of_rules_4:]) else self[:of_rules_4]
 
     @property
     def is_early(self) -> bool:
@@ -99,6 +106,7 @@ class Cancel(NamedTuple):
     def fits(self, order: Order) -> bool:
         return (
             self.symbol in ("", order.symbol)
+            and self.account in ("", order.account)
             and (not self.sides or order.side in self.sides)
             and self.group_id in (ALL_GROUPS, order.group_id)
             and (self.only_channel == -1 or is_of_channel(order, self.only_channel))

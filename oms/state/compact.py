@@ -21,7 +21,7 @@ from replicated_exchange.oms.state.names import NAMES_NO_ORDER, Names, number_na
 from replicated_exchange.oms.state.open_orders import Window
 from replicated_exchange.oms.state.order_state import Order
 from replicated_exchange.oms.state.reference_data import Account
-from replicated_exchange.oms.state.sessions import Session
+from replicated_exchange.oms.state.sessions import Mandate, Session
 
 if TYPE_CHECKING:
     from replicated_exchange.native.core import Store
@@ -208,12 +208,16 @@ class CompactSession(Session):
     __slots__ = ("_number", "_store")
 
     def __init__(self, name: str, account: Account, store: Store) -> None:
-        super().__init__(name, account, names=_NO_NAMES)
+        super().__init__(account, name, names=_NO_NAMES)
         self._store = store
         self._number = store.add_session(self)
         self.names = CompactNames(store, self._number)
         self.open_orders = CompactOpenOrders(store, self._number)
         self.closed_orders = CompactClosedOrders(store, self._number)
+
+    def add_mandate(self, mandate: Mandate) -> None:
+        super().add_mandate(mandate)
+        self._store.add_mandate(self._number, mandate)
 
     def release(self) -> None:
         self._store.remove_session(self._number)
@@ -224,11 +228,18 @@ class CompactSession(Session):
         self.last_numbers = {}
         return before
 
-    def look_through(self, after: int, through: int, most: int, symbol: str, side: int) -> Window:
-        return Window(*self._store.open_window(self._number, after, through, most, symbol, side))
+    def look_through(
+        self, after: int, through: int, most: int, symbol: str, side: int, account: str = ""
+    ) -> Window:
+        choice = symbol, side, self.only(account)
+        return Window(*self._store.open_window(self._number, after, through, most, *choice))
 
-    def count_orders(self, after: int, through: int, symbol: str, side: int) -> int:
-        return self._store.count_open(self._number, after, through, symbol, side)
+    def count_orders(
+        self, after: int, through: int, symbol: str, side: int, account: str = ""
+    ) -> int:
+        return self._store.count_open(
+            self._number, after, through, symbol, side, self.only(account)
+        )
 
     def known_order(self, order_id: int) -> Order | None:
         order: Order | None = self._store.open_order(self._number, order_id)

@@ -90,7 +90,7 @@ def _session(state: ExchangeState, name: str) -> Session | None:
         state.guard_session(session := state.add_session(name, account))
         return session
     ledger = ledger_of_customers(state)
-    session = Session(name, state.accounts[account], names=_NO_NAMES)
+    session = Session(state.accounts[account], name, names=_NO_NAMES)
     session.guard = SessionGuard(ledger, ledger.accounts[account])
     session.is_short_of_disk = bool(state.short_disks.nodes)
     state.note_status(session)
@@ -170,7 +170,7 @@ def _is_unused(state: ExchangeState, session: Session) -> bool:
     """Whether a new session would be the same, apart from its allowance of orders per second."""
     has_orders = session.open_orders or len(session.closed_orders) or len(session.names)
     is_special = session.gateway_id or session.is_removed or not session.order_entry_enabled
-    is_alone = len(state.sessions_of[session.account.account]) == 1
+    is_alone = len(state.sessions_with_orders_of(session.account.account)) == 1
     return is_alone and not (
         has_orders or session.last_numbers or is_special or state.waiting.has(session.name)
     )
@@ -190,6 +190,7 @@ def _is_at_rest(state: ExchangeState, account: AccountState) -> bool:
     counts_trades = receivables.accounts is not None
     return (
         if_awake(state.sessions_of, name) is None
+        and name not in state.mandated
         and all(_is_flat(each, counts_trades) for each in account.positions.values())
         and not (_has_totals(account) or account.quotes or account.own_margin)
         and not account.margin_of_moves

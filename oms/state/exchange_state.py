@@ -7,6 +7,7 @@ from collections import defaultdict, deque
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from itertools import filterfalse, islice
+from operator import attrgetter
 from typing import TYPE_CHECKING, Final
 
 from replicated_exchange import native
@@ -90,7 +91,7 @@ from replicated_exchange.oms.state.reference_data import Account, Instrument
 from replicated_exchange.oms.state.repeats import Repeats
 from replicated_exchange.oms.state.restores import Restores
 from replicated_exchange.oms.state.routing import Routing
-from replicated_exchange.oms.state.sessions import Session
+from replicated_exchange.oms.state.sessions import Mandate, Session
 from replicated_exchange.oms.state.signups import Signups
 from replicated_exchange.oms.state.stop_losses import StopEdges
 from replicated_exchange.oms.state.trades import Trades
@@ -114,6 +115,8 @@ _INCREMENT: Final = 1_442_695_040_888_963_407
 quality."""
 PARTITION_NUMBERS: Final = 10**15
 """The orders and trades of partition n count from n times this number, as its events do."""
+
+_place: Final = attrgetter("place")
 
 
 def _new_store() -> Store | None:
@@ -196,7 +199,11 @@ class ExchangeState:
 
     # Not replicated:
     rules: Rules = CURRENT_RULES  # those under which the current commands were proposed
-    sessions_of: dict[str, list[str]] = field(default_factory=dict)  # an index by account
+    sessions_of: dict[str, list[str]] = field(default_factory=dict)  # an index by own account
+    mandated: dict[str, list[Session]] = field(default_factory=dict)
+    """By account: the sessions that have or had a further mandate for it, by place."""
+    listing_sessions: list[Session] = field(default_factory=list)
+    """The sessions that have a list of further accounts, by place."""
     accounts_of: BigDict[str, list[str]] = field(default_factory=BigDict)
     """A sorted index by firm. A firm exists while it has accounts."""
     spellings: defaultdict[str, Spellings] = field(default_factory=lambda: defaultdict(Spellings))
@@ -237,7 +244,7 @@ class ExchangeState:
         account, store = self.accounts[account_name], self.store
         if name != web_session(account_name) and account_name in self.customers.accounts:
             self.sessions.get(web_session(account_name))  # it wakes, and stays the first
-        session = Session(name, account) if store is None else CompactSession(name, account, store)
+        session = Session(account, name) if store is None else CompactSession(name, account, store)
         session.is_short_of_disk = bool(self.short_disks.nodes)
         session.decide_whether_it_takes_orders()
         self.sessions[name] = session
@@ -248,6 +255,44 @@ class ExchangeState:
         self.spellings["session"].add(name)
         self.sessions_of.setdefault(account_name, []).append(name)
         return session
+
+    def set_account_list(self, session: Session, accounts: Iterable[str]) -> None:
+        """Set the list only. oms.handlers.session_accounts lets the mandates follow."""
+        if session.account_list:
+            self.listing_sessions.remove(session)
+        session.account_list = dict.fromkeys(accounts)
+        if session.account_list:
+            insort(self.listing_sessions, session, key=_place)
+
+    def put_mandate(self, session: Session, account: str, *, has_ended: bool) -> Mandate:
+        """Start or end a session's mandate for a further account. `guard_mandate` must follow."""
+        if account not in session.mandates:
+            session.add_mandate(Mandate(self.accounts[account]))
+            insort(self.mandated.setdefault(account, []), session, key=_place)
+        mandate = session.mandates[account]
+        mandate.has_ended = has_ended
+        return mandate
+
+    def sessions_with_orders_of(self, account: str) -> list[Session]:
+        """The sessions in which an account can have orders: its own, and then all that have or had
+        a mandate for it. Select the orders with their `account` filter."""
+        own = [self.sessions[name] for name in self.sessions_of.get(account, ())]
+        return own + self.mandated.get(account, [])
+
+    def sessions_trading_for(self, account: str) -> list[str]:
+        """The sessions that get the news of an account: its own, and then those with a mandate."""
+        further = (each for each in self.mandated.get(account, ()) if each.trades_for(account))
+        return [*self.sessions_of.get(account, ()), *(each.name for each in further)]
+
+    def open_orders_of(self, account: str) -> int:
+        """The number of an account's open orders in all sessions."""
+        return sum(each.count_of(account) for each in self.sessions_with_orders_of(account))
+
+    def replace_account(self, account: Account) -> None:
+        """Give an account other limits or another firm, in all its sessions."""
+        self.accounts[account.account] = account
+        for session in self.sessions_with_orders_of(account.account):
+            session.mandate_for(account.account).account = account
 
     def remove_sessions(self, sessions: Sequence[Session]) -> None:
         """Take out sessions that have nothing, and are the only ones of their accounts. O(the
@@ -402,22 +447,36 @@ class ExchangeState:
             security.has_ended = has_ended
             self.ledger.change_terms(security, security.sector)
 
-    def note_status(self, session: Session) -> None:
-        """Record the statuses that apply to a session."""
-        account = session.account
+    def note_status(self, session: Session, account: str = "") -> None:
+        """Record the statuses that apply to a session, for one of its accounts ("": each)."""
+        mandates = (
+            (session.mandate_for(account),) if account else (session, *session.mandates.values())
+        )
+        for mandate in mandates:
+            mandate.statuses = self.statuses_of(session, mandate)
+        session.decide_whether_it_takes_orders()
+
+    def note_account_status(self, account: str) -> None:
+        """Record the statuses that apply to an account, in all its sessions."""
+        for session in self.sessions_with_orders_of(account):
+            self.note_status(session, account)
+
+    def statuses_of(self, session: Session, mandate: Mandate) -> tuple[dict[str, int], ...]:
+        """An order in an instrument that one of them names must pass `refusal_of_session`."""
+        if mandate.has_ended:
+            return ({"": int(Status.HALTED)},)
+        account = mandate.account
         statuses = self.statuses.applying_to(account.firm, account.account, session.name)
         statuses += self.kyc.restrictions(account.account)
         statuses += self.partitions.restrictions(account.account)
         if self.lost_history.uncompared:
             statuses += ({"": int(Status.REDUCING)},)
-        session.statuses = statuses + self.clearing.late_symbols(account.account)
-        session.decide_whether_it_takes_orders()
+        return statuses + self.clearing.late_symbols(account.account)
 
     def note_fails_and_kyc(self) -> None:
         """Record in the sessions the fails and KYC states of their accounts, after a restore."""
         for account in (*self.clearing.fails, *self.kyc.records):
-            for name in self.sessions_of.get(account, ()):
-                self.note_status(self.sessions[name])
+            self.note_account_status(account)
 
     def note_partitions(self) -> None:
         """Record in the sessions the calls in other partitions, and whether this one takes orders.
@@ -485,12 +544,26 @@ class ExchangeState:
 
     def guard_session(self, session: Session) -> None:
         """Subject a session's orders to the statuses and, if the ledger is enabled, to the limits
-        of its account."""
-        self.note_status(session)
+        of their accounts."""
+        for mandate in (session, *session.mandates.values()):
+            self.guard_mandate(session, mandate)
+        if session.guard is not None:
+            self._offer_for_warnings(session, session.guard.account)
+
+    def guard_mandate(self, session: Session, mandate: Mandate) -> None:
+        """The same for the orders of one account."""
+        name = mandate.account.account
+        self.note_status(session, name)
         if self.ledger is not None:
-            of_account = self.ledger.accounts[session.account.account]
-            session.guard = SessionGuard(self.ledger, of_account)
-            self._offer_for_warnings(session, of_account)
+            mandate.guard = SessionGuard(self.ledger, self.ledger.accounts[name])
+
+    def warned_session(self, sums: DaySums) -> str:
+        """The owner of a warning about a limit. An account without a session of its own is warned
+        in the first one that trades for it."""
+        if sums.session or not isinstance(sums, AccountState):
+            return sums.session
+        further = self.mandated.get(sums.name, ())
+        return next((each.name for each in further if each.trades_for(sums.name)), "")
 
     def _offer_for_warnings(self, session: Session, account: AccountState) -> None:
         """The first session that is not removed receives the warnings of its account and firm."""
@@ -545,9 +618,8 @@ class ExchangeState:
             del self.accounts_of[old_firm]
         self.add_account(account := self.accounts[name]._replace(firm=firm))
         sessions = [self.sessions[each] for each in self.sessions_of.get(name, ())]
-        for session in sessions:
-            session.account = account
-            self.note_status(session)
+        self.replace_account(account)
+        self.note_account_status(name)
         if self.ledger is not None:
             self.ledger.move_account(name, firm)
             self.choose_warned_sessions(sessions)
@@ -556,7 +628,7 @@ class ExchangeState:
 
     def tie_to_position(self, order: Order, price: int) -> None:
         """Hold the remainder of an open order against its account, at this price."""
-        guard = self.sessions[order.owner].guard
+        guard = self.sessions[order.owner].mandate_for(order.account).guard
         assert guard is not None, f"{order.owner} has no account in the ledger"
         order.position = guard.account.position_in(guard.ledger.securities[order.symbol])
         order.hold(order.leaves_qty, price)
@@ -623,7 +695,7 @@ class ExchangeState:
 if native.IS_COMPILED:
     _READ_BY_THE_CORE = (
         *(ExchangeState, MatchNumbers, Order, SpecialOrder, Terms, Session, Account, Trades),
-        *(Fees, Tariff, Rate),
+        *(Mandate, Fees, Tariff, Rate),
         *(Listing, Instrument, DayStatistics, PriceProtection, Row, OrderSet, MarkRules, Repeats),
         *(InstrumentBooks, OrderPool, BookSide, PriceLevel, SelfTradeGroups, StopOrders),
         *(Ledger, SessionGuard, Security, Limits, DaySums, AccountState, Position, Meter),

@@ -22,8 +22,9 @@ class Leaving:
         self._by_symbol: dict[str, dict[str, int]] = {}
 
     def note(self, session: str, symbol: str, through: int) -> int:
-        """The orders of a session in an instrument ("": all) leave, up to the order_id `through`;
-        with 0 they have left. Return the number of listings that this has visited."""
+        """The orders of a session (Cancel.whose) in an instrument ("": all) leave, up to the
+        order_id `through`; with 0 they have left. Return the number of listings that this has
+        visited."""
         if symbol:
             own = self._by_symbol.setdefault(symbol, {})
             listing = self._listings[symbol]
@@ -57,7 +58,7 @@ class Leaving:
             listing.leaving = self.everywhere
             listing.decide_whether_it_is_plain()
         for cancel in sorted(halts, key=lambda each: each.through):
-            self.note(cancel.session, cancel.symbol, cancel.through)
+            self.note(cancel.whose, cancel.symbol, cancel.through)
 
     def _merge(self, listing: Listing, session: str) -> None:
         own = self._by_symbol[listing.symbol]

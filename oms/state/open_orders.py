@@ -29,9 +29,13 @@ class _Block(NamedTuple):
     order_ids: list[int]
     symbols: list[str]
     buys: list[bool]
+    accounts: list[str]
 
-    def fitting(self, start: int, end: int, symbol: str, side: int) -> list[int]:
+    def fitting(self, start: int, end: int, symbol: str, side: int, account: str) -> list[int]:
         order_ids = self.order_ids[start:end]
+        if account:
+            own = set(compress(order_ids, map(eq, self.accounts[start:end], repeat(account))))
+            return [*filter(own.__contains__, self.fitting(start, end, symbol, side, ""))]
         if not symbol and not side:
             return order_ids
         fits: Iterator[bool] = map(eq, self.buys[start:end], repeat(side == BUY))
@@ -43,9 +47,9 @@ class _Block(NamedTuple):
             fits = map(and_, of_symbol, fits) if side else of_symbol
         return list(compress(order_ids, fits))
 
-    def count_fitting(self, start: int, end: int, symbol: str, side: int) -> int:
-        if symbol and side:
-            return len(self.fitting(start, end, symbol, side))
+    def count_fitting(self, start: int, end: int, symbol: str, side: int, account: str) -> int:
+        if account or (symbol and side):
+            return len(self.fitting(start, end, symbol, side, account))
         if symbol:
             return self.symbols[start:end].count(symbol)
         return self.buys[start:end].count(side == BUY) if side else end - start
@@ -55,7 +59,7 @@ class OpenOrders(dict[int, Order]):
     """Orders by order_id, in entry order, with an index that finds the orders after any order_id in
     O(log n). Only item assignment, `del` and `update` may change it.
 
-    The index has the symbol of each order and whether it buys. No replace changes either."""
+    The index has each order's symbol and account, and whether it buys. No replace changes these."""
 
     __slots__ = ("_blocks", "_firsts")
 
@@ -68,20 +72,21 @@ class OpenOrders(dict[int, Order]):
         if order_id not in self:
             blocks = self._blocks
             if not blocks or len(blocks[-1].order_ids) >= _BLOCK:
-                blocks.append(_Block([], [], []))
+                blocks.append(_Block([], [], [], []))
                 self._firsts.append(order_id)
-            order_ids, symbols, buys = blocks[-1]
+            order_ids, symbols, buys, accounts = blocks[-1]
             order_ids.append(order_id)
             symbols.append(order.symbol)
             buys.append(order.side == BUY)
+            accounts.append(order.account)
         dict.__setitem__(self, order_id, order)
 
     def __delitem__(self, order_id: int) -> None:
         dict.__delitem__(self, order_id)
         number = bisect_right(self._firsts, order_id) - 1
-        order_ids, symbols, buys = self._blocks[number]
+        order_ids, symbols, buys, accounts = self._blocks[number]
         place = bisect_left(order_ids, order_id)
-        del order_ids[place], symbols[place], buys[place]
+        del order_ids[place], symbols[place], buys[place], accounts[place]
         if not order_ids:
             del self._blocks[number], self._firsts[number]
         elif number and len(order_ids) + len(self._blocks[number - 1].order_ids) <= _BLOCK // 2:
@@ -89,13 +94,16 @@ class OpenOrders(dict[int, Order]):
             before.order_ids.extend(order_ids)
             before.symbols.extend(symbols)
             before.buys.extend(buys)
+            before.accounts.extend(accounts)
             del self._blocks[number], self._firsts[number]
 
     def update(self, orders: Mapping[int, Order], /) -> None:  # type: ignore[override]
         for order_id, order in orders.items():
             self[order_id] = order
 
-    def window(self, after: int, through: int, most: int, symbol: str, side: int) -> Window:
+    def window(
+        self, after: int, through: int, most: int, symbol: str, side: int, account: str = ""
+    ) -> Window:
         """See `Session.look_through`."""
         found: list[int] = []
         visited = last = 0
@@ -104,18 +112,18 @@ class OpenOrders(dict[int, Order]):
             start = bisect_right(order_ids, after)
             end = min(bisect_right(order_ids, through), start + most - visited)
             if start < end:
-                found += block.fitting(start, end, symbol, side)
+                found += block.fitting(start, end, symbol, side, account)
                 visited, last = visited + end - start, order_ids[end - 1]
             if end < len(order_ids):
                 break
         return Window(found, visited, last)
 
-    def count(self, after: int, through: int, symbol: str, side: int) -> int:
+    def count(self, after: int, through: int, symbol: str, side: int, account: str = "") -> int:
         """See `Session.count_orders`."""
         found = 0
         for block in self._blocks_from(after):
             start, end = (bisect_right(block.order_ids, each) for each in (after, through))
-            found += block.count_fitting(start, max(start, end), symbol, side)
+            found += block.count_fitting(start, max(start, end), symbol, side, account)
             if end < len(block.order_ids):
                 break
         return found

@@ -500,3 +500,16 @@ def with_first_terms(order: Order, terms: Terms) -> SpecialOrder:
 
 def terms_of(order: Order) -> Terms:
     return order.current_terms() if isinstance(order, SpecialOrder) else NO_TERMS
+
+
+def mandate_name(session: str, account: str) -> str:
+    """Names the orders of one account in a session. No session has such a name."""
+    return f"{session}\x01{account}"
+
+
+def is_among(order: Order, leaving: dict[str, int]) -> bool:
+    """Whether an order is one of `Listing.leaving`."""
+    if not leaving:
+        return False
+    of_account = leaving.get(mandate_name(order.owner, order.account), 0)
+    return order.order_id <= of_account or order.order_id <= leaving.get(order.owner, 0)

@@ -44,6 +44,8 @@ class ReplicatedConfiguration(NamedTuple):
     """The values of SetSignupRules; () from a node of release 21407493."""
     midpoint_books: tuple[str, ...] = ()
     """The instruments that have one."""
+    session_accounts: tuple[tuple[str, tuple[str, ...]], ...] = ()
+    """The values of SetSessionAccounts of the sessions that have further accounts."""
 
     @classmethod
     def of_values(cls, values: Any) -> ReplicatedConfiguration:
@@ -99,9 +101,12 @@ def outline(state: ExchangeState) -> Steps[ReplicatedConfiguration | None]:
 
 @Stepwise
 def outline_to_send(state: ExchangeState) -> Steps[tuple[Any, ...] | None]:
-    """Programs of release 65b2a1e1 fail on `midpoint_books`, which is empty beside them."""
+    """Programs of release 65b2a1e1 fail on `midpoint_books`, and those of 1652e47a on
+    `session_accounts`. Each is empty beside them."""
     held = yield from outline.steps(state)
-    return held if held is None or held.midpoint_books else held[:-1]
+    if held is None or held.session_accounts:
+        return held
+    return held[:-1] if held.midpoint_books else held[:-2]
 
 
 @Stepwise
@@ -131,7 +136,8 @@ def _with(
     kyc_rules = state.kyc.is_required, state.kyc.has_provider
     access = tuple(each.rule for each in state.fair_access.instruments.values() if each.wait_ns)
     books = tuple(each.symbol for each in listings if each.midpoint is not None)
-    later = kyc_rules, access, state.routing.rules(), tuple(state.signups.rules), books
+    lists = tuple((each.name, tuple(each.account_list)) for each in state.listing_sessions)
+    later = kyc_rules, access, state.routing.rules(), tuple(state.signups.rules), books, lists
     return ReplicatedConfiguration(
         instruments, accounts, present, state.protection, tuple(protections), *later
     )

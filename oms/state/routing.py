@@ -4,7 +4,7 @@
 from __future__ import annotations
 
 from collections import OrderedDict
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import astuple, dataclass, field
 from typing import Any, Final, NamedTuple, TypeAlias
 
@@ -244,9 +244,9 @@ class Routing:
     def is_canceling(self, order_id: int) -> bool:
         return order_id in self.parents and self.parents[order_id].cancel_reason > 0
 
-    def is_canceling_for(self, sessions: Sequence[str]) -> bool:
-        """Whether an order of these sessions has a pending cancel. O(open children)."""
-        own = (each for each in self.children.values() if each.owner in sessions)
+    def is_canceling_for(self, is_wanted: Callable[[Child], bool]) -> bool:
+        """Whether the order of a wanted child has a pending cancel. O(open children)."""
+        own = filter(is_wanted, self.children.values())
         return any(self.is_canceling(each.order_id) for each in own)
 
     def is_overdue(self, child: Child, now_ns: int) -> bool:

@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 from typing import Final, Protocol, cast
 
 from replicated_exchange.oms.accounts.ledger import SessionGuard
+from replicated_exchange.oms.commands import ALL_OF_THE_FIRM
 from replicated_exchange.oms.events import OrdStatus
 from replicated_exchange.oms.state.expiries import Expiries
 from replicated_exchange.oms.state.names import Names
@@ -37,20 +38,33 @@ class ClosedOrders(Protocol):
 
 
 @dataclass(slots=True, eq=False)
-class Session:
-    name: str
+class Mandate:
+    """An account, as one session trades for it."""
+
     account: Account
+    statuses: tuple[dict[str, int], ...] = field(default=(), kw_only=True)
+    """See ExchangeState.note_status."""
+    guard: SessionGuard | None = field(default=None, kw_only=True)  # None without a ledger
+    has_ended: bool = field(default=False, kw_only=True)
+    """An ended mandate takes no orders. It stays for the orders and trades that were made."""
+
+
+@dataclass(slots=True, eq=False)
+class Session(Mandate):
+    """A session is itself the mandate for its own account, which never ends."""
+
+    name: str
+    account_list: dict[str, None] = field(default_factory=dict)  # as SetSessionAccounts gave it
+    mandates: dict[str, Mandate] = field(default_factory=dict)  # for further accounts, by name
     gateway_id: str = ""  # the gateway that opened it last
     is_open: bool = False
     cancel_on_disconnect: bool = False
     last_msg_seq_num: int = 0
     order_entry_enabled: bool = True
     is_removed: bool = False  # it cannot be opened, and is therefore locked for good
-    statuses: tuple[dict[str, int], ...] = ()  # see ExchangeState.note_status
     is_short_of_disk: bool = False  # a copy of what ShortDisks says
-    takes_orders: bool = True  # cached, so that order entry needs one test
+    takes_orders: bool = True  # for its own account; cached, so that order entry needs one test
     waits: bool = False  # Waiting.has, cached for the compiled core
-    guard: SessionGuard | None = None  # None without a ledger
     last_numbers: dict[int, int] = field(default_factory=dict)
     """Today's last used number of each channel, in order of first use."""
     names: Names = field(default_factory=Names)
@@ -68,6 +82,28 @@ class Session:
         disconnect, because no client would be monitoring it.
         """
         return self.cancel_on_disconnect and not self.is_open
+
+    def mandate_for(self, account: str) -> Mandate:
+        """The mandate for the account of one of the session's orders."""
+        return self.mandates.get(account, self)
+
+    def trades_for(self, account: str) -> bool:
+        """Whether a new request may name this account."""
+        mandate = self.mandates.get(account, self)
+        return mandate.account.account == account and not mandate.has_ended
+
+    def list_covers(self, account: Account) -> bool:
+        listed = self.account_list
+        is_listed = account.account in listed or ALL_OF_THE_FIRM[0] in listed
+        return is_listed and account.firm == self.account.firm
+
+    def only(self, account: str) -> str:
+        """The filter that selects the orders of one of the session's accounts: "" if it has never
+        had another."""
+        return account if self.mandates else ""
+
+    def add_mandate(self, mandate: Mandate) -> None:
+        self.mandates[mandate.account.account] = mandate
 
     def decide_whether_it_takes_orders(self) -> None:
         """Recompute `takes_orders`. Call this after any of its inputs changes."""
@@ -92,20 +128,35 @@ class Session:
         self.last_numbers = {}
         return before
 
-    def look_through(self, after: int, through: int, most: int, symbol: str, side: int) -> Window:
+    def look_through(
+        self, after: int, through: int, most: int, symbol: str, side: int, account: str = ""
+    ) -> Window:
         """Visit up to `most` open orders with an order_id above `after` and at most `through`, and
-        select those for `symbol` ("": all) and `side`: 0 (both), BUY, or SELL (every kind of sale).
-        O(log(open orders) + most)."""
-        return cast(OpenOrders, self.open_orders).window(after, through, most, symbol, side)
+        select those for `symbol` and `account` ("": all), and for `side`: 0 (both), BUY, or SELL
+        (every kind of sale). O(log(open orders) + most)."""
+        orders = cast(OpenOrders, self.open_orders)
+        return orders.window(after, through, most, symbol, side, self.only(account))
 
-    def count_orders(self, after: int, through: int, symbol: str, side: int) -> int:
+    def count_orders(
+        self, after: int, through: int, symbol: str, side: int, account: str = ""
+    ) -> int:
         """The number of orders that `look_through` would select without a bound. It makes no object
         of any, and without a filter it visits none."""
-        return cast(OpenOrders, self.open_orders).count(after, through, symbol, side)
+        return cast(OpenOrders, self.open_orders).count(
+            after, through, symbol, side, self.only(account)
+        )
 
-    def open_orders_after(self, order_id: int, symbol: str) -> Iterator[Order]:
-        """Yield the open orders for `symbol` ("": all) that were entered after `order_id`."""
-        while (window := self.look_through(order_id, _HIGHEST_ID, _PIECE, symbol, 0)).visited:
+    def count_of(self, account: str) -> int:
+        """The number of open orders for one of its accounts ("": all)."""
+        if self.only(account):
+            return self.count_orders(0, _HIGHEST_ID, "", 0, account)
+        return len(self.open_orders)
+
+    def open_orders_after(self, order_id: int, symbol: str, account: str = "") -> Iterator[Order]:
+        """Yield the open orders for `symbol` and `account` ("": all) that were entered after
+        `order_id`."""
+        choice = symbol, 0, account
+        while (window := self.look_through(order_id, _HIGHEST_ID, _PIECE, *choice)).visited:
             yield from map(self.open_orders.__getitem__, window.order_ids)
             order_id = window.last
 

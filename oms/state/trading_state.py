@@ -24,6 +24,7 @@ from replicated_exchange.oms.state.order_state import (
     LinkedOrder,
     Order,
     SpecialOrder,
+    is_among,
     is_triggered_stop_loss,
 )
 from replicated_exchange.oms.state.price_protection import PriceProtection
@@ -340,7 +341,7 @@ class Listing:
 
     def is_leaving(self, order: Order) -> bool:
         """Whether an order must not trade because its owner is halted."""
-        return order.order_id <= self.leaving.get(order.owner, 0)
+        return is_among(order, self.leaving)
 
     def is_displayed(self, order: Order) -> bool:
         return order in self.book

@@ -20,7 +20,7 @@ from replicated_exchange.oms.price import BASIS_POINTS, format_amount
 from replicated_exchange.oms.state.exchange_state import ExchangeState
 from replicated_exchange.oms.state.order_state import Order
 from replicated_exchange.oms.state.price_protection_rules import SECOND_NS
-from replicated_exchange.oms.state.sessions import Session
+from replicated_exchange.oms.state.sessions import Mandate, Session
 from replicated_exchange.oms.state.trading_state import TRADING, Listing
 from replicated_exchange.oms.trading.fees import late_text, refusal_of_fees
 from replicated_exchange.oms.trading.margin_checks import (
@@ -40,14 +40,34 @@ _MARGIN: Final = int(AccountType.MARGIN)
 _HOUSE: Final = int(AccountType.HOUSE)
 
 
+def refusal_of_account(session: Session, account: str) -> Refusal | None:
+    """Reject a request that names an account for which the session does not trade."""
+    if not account or session.trades_for(account):
+        return None
+    return (
+        RejectReason.UNKNOWN_ACCOUNT,
+        account,
+        "" if session.mandates else session.account.account,
+    )
+
+
 def refusal_of_session(
-    state: ExchangeState, session: Session, symbol: str, side: int, more: int, lowers: bool = False
+    state: ExchangeState,
+    session: Session,
+    mandate: Mandate,
+    symbol: str,
+    side: int,
+    more: int,
+    lowers: bool = False,
 ) -> Refusal | None:
-    """Return why a restricted session rejects an order or a replace that adds `more` shares, or
-    None. `lowers` marks a pure quantity decrease."""
-    refusal = _refusal_of_owner(state, session, symbol, side, more, lowers)
-    if refusal is None and session.guard is not None and state.clearing.fails:
-        refusal = refusal_by_fail(state, session.guard.account, symbol, side, more)
+    """Return why a restricted session or mandate rejects an order or a replace that adds `more`
+    shares, or None. `lowers` marks a pure quantity decrease."""
+    refusal, guard = (
+        _refusal_of_owner(state, session, mandate, symbol, side, more, lowers),
+        mandate.guard,
+    )
+    if refusal is None and guard is not None and state.clearing.fails:
+        refusal = refusal_by_fail(state, guard.account, symbol, side, more)
     if refusal is None and session.is_short_of_disk and not lowers:
         return RejectReason.DISK_NEARLY_FULL, "", ""
     if refusal is None and state.partitions.comparing and not lowers:
@@ -56,20 +76,28 @@ def refusal_of_session(
         partitions = state.partitions
         return RejectReason.PARTITION_AWAY, min(partitions.unread or partitions.peers), ""
     if refusal is None and state.lost_history.uncompared and not lowers:
-        needs_cash = session.guard is not None and session.guard.account.account_type != _HOUSE
-        if needs_cash and not _reduces(session.guard, symbol, side, more):
+        needs_cash = guard is not None and guard.account.account_type != _HOUSE
+        if needs_cash and not _reduces(guard, symbol, side, more):
             return RejectReason.EXCHANGE_WAS_AWAY, "", ""  # another partition may have that cash
     return refusal
 
 
 def _refusal_of_owner(
-    state: ExchangeState, session: Session, symbol: str, side: int, more: int, lowers: bool
+    state: ExchangeState,
+    session: Session,
+    mandate: Mandate,
+    symbol: str,
+    side: int,
+    more: int,
+    lowers: bool,
 ) -> Refusal | None:
     if session.is_locked:
         return RejectReason.UNKNOWN_SESSION, session.name, ""
     if not session.order_entry_enabled:
         return RejectReason.ORDER_ENTRY_DISABLED, session.name, ""
-    account = session.account
+    account = mandate.account
+    if mandate.has_ended:
+        return refusal_of_account(session, account.account)
     status, party = state.statuses.strictest(account.firm, account.account, session.name, symbol)
     if (kyc := state.kyc.of(account.account)).shown != KycState.ACTIVE and not lowers:
         return RejectReason.ACCOUNT_NOT_ACTIVE, account.account, KycState(kyc.shown).name
@@ -78,7 +106,7 @@ def _refusal_of_owner(
     if status == Status.ACTIVE or (lowers and status != Status.HALTED):
         return None
     if status == Status.REDUCING:
-        if _reduces(session.guard, symbol, side, more):
+        if _reduces(mandate.guard, symbol, side, more):
             return None
         return RejectReason.STATUS_REDUCING, party.describe(), status
     if status == Status.SUSPENDED and party.symbol:

@@ -22,7 +22,8 @@ def describe_account(
     state: ExchangeState, owner: str, request_id: str, positions: Iterable[Position]
 ) -> list[Event]:
     """Describe the account of the session `owner`, with these of its positions."""
-    sessions = tuple(state.sessions_of[state.sessions[owner].account.account])
+    account = state.sessions[owner].account.account
+    sessions = tuple(each.name for each in state.sessions_with_orders_of(account))
     head = int(EventKind.ACCOUNT_DESCRIBED), owner, request_id, sessions, state.ledger is not None
     rows = sorted((each.security.symbol, clamped(each.quantity)) for each in positions)
     size = _POSITIONS_PER_EVENT

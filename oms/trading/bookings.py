@@ -160,7 +160,7 @@ def report_booking(
     moved = clamped(amount), symbol, clamped(quantity), clamped(cost)
     head = state.bookings.last_number, account.name, int(reason)
     facts = *head, *moved, *balances, reference, note
-    sessions = state.sessions_of.get(account.name, [])
+    sessions = state.sessions_trading_for(account.name)
     # A stored FIX message would make the first logon of a session start with a gap. A move between
     # partitions does not change what the member has.
     if is_first or reason == BookingReason.PARTITION_MOVE:

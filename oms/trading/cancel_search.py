@@ -138,8 +138,9 @@ class _Search:
         must continue, or None at the end."""
         cancel, most = self.cancel, cancels.WINDOW
         side = 0 if not cancel.sides else BUY if cancel.sides == (BUY,) else SELL
+        choice = cancel.symbol, side, cancel.account
         while True:
-            window = session.look_through(after, cancel.through, most, cancel.symbol, side)
+            window = session.look_through(after, cancel.through, most, *choice)
             self.units -= 1 + window.visited // VISITS_PER_UNIT
             for order_id in window.order_ids:
                 order = session.open_orders[order_id]

@@ -118,11 +118,15 @@ def cancel_for_everybody(
     return start_cancel(state, reason, is_for_all=True, symbol=symbol, answer=answer, **choice)
 
 
-def queue_halts(state: ExchangeState, sessions: list[str], symbol: str, through: int = 0) -> None:
-    """Keep the open orders of these sessions in an instrument ("": all) from trading, and queue
-    their cancels. The orders after `through`, if given, stay. `continue_cancels` must follow."""
+def queue_halts(
+    state: ExchangeState, sessions: list[str], symbol: str, through: int = 0, account: str = ""
+) -> None:
+    """Keep the open orders of these sessions for an instrument and an account ("": all) from
+    trading, and queue their cancels. The orders after `through`, if given, stay.
+    `continue_cancels` must follow."""
     for name in reversed(sessions):
-        cancel = _new_cancel(state, CancelReason.HALTED_BY_STATUS, session=name, symbol=symbol)
+        choice = {"session": name, "symbol": symbol, "account": state.sessions[name].only(account)}
+        cancel = _new_cancel(state, CancelReason.HALTED_BY_STATUS, **choice)
         if through:
             replaced = state.cancels.waiting.in_lane(*cancel.lane)
             cancel = cancel._replace(through=max([through, *(each.through for each in replaced)]))
@@ -255,7 +259,7 @@ def _finished(state: ExchangeState, cancel: Cancel, events: list[Event]) -> list
         _note_leaving(state, cancel, 0)
     answer, early = cancel.answer, state.waiting.canceled_early
     if cancel.reason == CancelReason.MASS_CANCEL and not cancel.is_for_all:
-        key = cancel.session, cancel.symbol
+        key = cancel.whose, cancel.symbol
         cancel = cancel._replace(canceled=cancel.canceled + early.pop(key, 0))
         if not answer and cancel.canceled:
             early[key] = cancel.canceled
@@ -268,7 +272,7 @@ def _finished(state: ExchangeState, cancel: Cancel, events: list[Event]) -> list
 
 def _note_leaving(state: ExchangeState, cancel: Cancel, through: int) -> None:
     if cancel.has_lane and not state.cancels.waiting.without_lane:
-        visited = state.leaving.note(cancel.session, cancel.symbol, through)
+        visited = state.leaving.note(cancel.whose, cancel.symbol, through)
         spend(state, 1 + visited // _LISTINGS_PER_UNIT)
     else:
         state.note_leaving()

@@ -59,7 +59,7 @@ def _change_some(state: ExchangeState, subject: str, cursor: Cursor, room: int) 
             else:
                 events += stop_team(state, ledger, name)
             if stage == _Stage.BOOK:
-                if any(state.sessions[each].open_orders for each in state.sessions_of[name]):
+                if state.open_orders_of(name):
                     return events, (stage, place, starts_next)
                 most = max(room_left(state) - floor, 0) // _BOOKING_UNITS + 1
                 booked, is_done = book_start(state, ledger, name, competition.round + 1, most)

@@ -164,8 +164,8 @@ def rivals_of(state: ExchangeState, order: LinkedOrder) -> tuple[list[Order], in
 
     def find() -> Iterator[Order]:
         nonlocal examined
-        for name in state.sessions_of[order.account]:
-            for other in state.sessions[name].open_orders_after(0, order.symbol):
+        for session in state.sessions_with_orders_of(order.account):
+            for other in session.open_orders_after(0, order.symbol, order.account):
                 examined += 1
                 is_rival = (other.side == BUY) == (order.side == BUY) and not is_exit(other)
                 if is_rival and not state.routing.is_canceling(other.order_id):

@@ -110,7 +110,9 @@ def _symbols_of_halt(
         access.rule.symbol
         for access in _of_symbol(state, party.symbol)
         if access.has_orders_of(firm)
-        if any(each.count_orders(0, through, access.rule.symbol, 0) for each in sessions)
+        if any(
+            each.count_orders(0, through, access.rule.symbol, 0, party.account) for each in sessions
+        )
     )
 
 

@@ -94,8 +94,10 @@ def _cancel_some(
     order_id so far, and the shares and value of the purchases up to it. Return the events, the
     number of orders visited, and the next `done`, which is empty after the last order."""
     after, shares, value = map(int, done or (0, 0, 0))
-    sessions = (state.sessions[name] for name in state.sessions_of[account.name])
-    own = merge(*(each.open_orders_after(after, "") for each in sessions), key=_order_id)
+    sessions = state.sessions_with_orders_of(account.name)
+    own = merge(
+        *(each.open_orders_after(after, "", account.name) for each in sessions), key=_order_id
+    )
     orders = list(islice(own, most))
     beyond: list[Order] = []
     for order in orders:

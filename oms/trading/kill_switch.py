@@ -8,7 +8,6 @@ them before any order could meet them.
 
 from __future__ import annotations
 
-from functools import partial
 from itertools import compress
 from operator import attrgetter
 from typing import Final
@@ -45,11 +44,13 @@ def sessions_of(state: ExchangeState, party: Party) -> list[Session]:
         return [state.sessions[name]] if name in state.sessions else []
     if scope == Scope.EVERYBODY:
         return list(state.sessions.values())
-    accounts = state.accounts_of.get(name, []) if scope == Scope.FIRM else [name]
+    if scope == Scope.ACCOUNT:
+        found = (state.sessions[each] for each in state.sessions_trading_for(name))
+        return sorted(found, key=attrgetter("place"))
+    accounts = state.accounts_of.get(name, [])
     if len(accounts) > len(state.sessions):
         return [each for each in state.sessions.values() if each.account.firm == name]
-    of = partial(if_awake, state.sessions_of) if scope == Scope.FIRM else state.sessions_of.get
-    names = (each for account in accounts for each in of(account) or ())
+    names = (each for account in accounts for each in if_awake(state.sessions_of, account) or ())
     return sorted((state.sessions[each] for each in names), key=attrgetter("place"))
 
 
@@ -90,10 +91,10 @@ def announce_status(
     """Subject these sessions to a status that is set already. Return StatusSet for subscribers of
     all events, and then for each session. `continue_cancels` must follow."""
     for session in sessions:
-        state.note_status(session)
+        state.note_status(session, party.account)
     counts = [0] * len(sessions)
     if status == Status.HALTED:
-        counts = withdraw_orders(state, sessions, party.symbol)
+        counts = withdraw_orders(state, sessions, party.symbol, party.account)
     of_firm = state.statuses.of(party, by_firm=True)
 
     def event(owner: str, of_exchange: int, count: int) -> Event:
@@ -116,15 +117,21 @@ def status_for_members(state: ExchangeState, party: Party) -> int:
     return status
 
 
-def withdraw_orders(state: ExchangeState, sessions: list[Session], symbol: str) -> list[int]:
-    """Keep the open orders of these sessions in an instrument ("": all) from trading, and queue
-    their cancels. Return their number for each session. `continue_cancels` must follow."""
+def withdraw_orders(
+    state: ExchangeState, sessions: list[Session], symbol: str, account: str = ""
+) -> list[int]:
+    """Keep the open orders of these sessions for an instrument and an account ("": all) from
+    trading, and queue their cancels. Return their number for each session. `continue_cancels` must
+    follow."""
     through = state.last_order_reference_number
     counts = [
-        session.count_orders(0, through, symbol, 0) if symbol else len(session.open_orders)
+        session.count_orders(0, through, symbol, 0, account)
+        if symbol
+        else session.count_of(account)
         for session in sessions
     ]
-    queue_halts(state, [session.name for session in compress(sessions, counts)], symbol)
+    names = [session.name for session in compress(sessions, counts)]
+    queue_halts(state, names, symbol, account=account)
     return counts
 
 
@@ -155,7 +162,8 @@ def watch_limits(state: ExchangeState) -> list[Event]:
                 has_risen = used > meter.used
                 level = meter.read(used)
                 if level:
-                    head = (int(EventKind.LIMIT_NEARED), sums.session, sums.scope, sums.name)
+                    owner = state.warned_session(sums)
+                    head = (int(EventKind.LIMIT_NEARED), owner, sums.scope, sums.name)
                     events.append((*head, meter.control, clamped(used), meter.most, level))
                 is_breach = meter.control in CHECKED_AFTERWARDS and used >= meter.most
                 if is_breach and (level or has_risen):

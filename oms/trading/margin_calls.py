@@ -113,7 +113,7 @@ def _follow_home(state: ExchangeState, ledger: Ledger, account: AccountState) ->
         call = own or Call(int(CallReason.SHARES), now_ns, deadline_ns)
     elif home and home.call is not None:
         call = None
-    owners = [each for each in state.sessions_of.get(name, ()) if each != web_session(name)]
+    owners = [each for each in state.sessions_trading_for(name) if each != web_session(name)]
     events = _put_call(state, ledger, account, call, owners)
     account.is_in_doubt |= name in ledger.calls.unconfirmed
     return events
@@ -282,13 +282,12 @@ def _set_called(state: ExchangeState, account: AccountState, is_called: bool) ->
 def _restrict(state: ExchangeState, account: str, is_called_here: bool) -> None:
     is_called = is_called_here or state.partitions.is_called_elsewhere(account)
     state.statuses.set_called(account, is_called)
-    for name in state.sessions_of.get(account, ()):
-        state.note_status(state.sessions[name])
+    state.note_account_status(account)
 
 
 def _owners(state: ExchangeState, account: str) -> list[str]:
     """The subscribers of all events, and each session of an account."""
-    return ["", *state.sessions_of.get(account, ())]
+    return ["", *state.sessions_trading_for(account)]
 
 
 def count_prices(state: ExchangeState, account: AccountState) -> None:
@@ -308,8 +307,8 @@ def _has_adding_orders(account: AccountState) -> bool:
 
 def _open_orders(state: ExchangeState, account: str, first: int, after: int) -> Iterator[Order]:
     """Yield the orders of an account, from its session `first` and after the order_id `after`."""
-    for name in state.sessions_of.get(account, ())[first:]:
-        yield from state.sessions[name].open_orders_after(after, "")
+    for session in state.sessions_with_orders_of(account)[first:]:
+        yield from session.open_orders_after(after, "", account)
         after = 0
 
 
@@ -327,7 +326,8 @@ def _cancel_some(state: ExchangeState, name: str, cursor: Cursor, room: int) -> 
     spend(state, _ORDER_UNITS * len(orders))
     following = None
     if len(orders) == most:
-        following = state.sessions_of[name].index(orders[-1].owner), orders[-1].order_id
+        sessions = [each.name for each in state.sessions_with_orders_of(name)]
+        following = sessions.index(orders[-1].owner), orders[-1].order_id
     leaving: dict[tuple[str, bool], int] = {}
     adding: list[Order] = []
     for order in sorted(orders, key=lambda each: -each.order_id):
@@ -346,7 +346,9 @@ def _cancel_some(state: ExchangeState, name: str, cursor: Cursor, room: int) -> 
     reason = int(CancelReason.MARGIN_CALL)
     events = cancel_open_orders(state, reversed(adding), reason, spares_exits=True)
     # An order that waits for its children is still there, and a review would start this job again.
-    if following is None and not state.routing.is_canceling_for(state.sessions_of[name]):
+    if following is None and not state.routing.is_canceling_for(
+        lambda child: state.sessions[child.owner].open_orders[child.order_id].account == name
+    ):
         account.review()  # a cash account may have broken its rule only by these orders
     return events, following
 

@@ -346,7 +346,7 @@ def _edge(listing: Listing, side: int) -> int:
 
 def _session_for(state: ExchangeState, account: AccountState, symbol: str) -> Session | None:
     """The first session of the account that no operator has suspended or halted."""
-    for name in state.sessions_of.get(account.name, ()):
+    for name in state.sessions_trading_for(account.name):
         status, _ = state.statuses.strictest(account.firm.name, account.name, name, symbol)
         if status < Status.SUSPENDED:
             return state.sessions[name]
@@ -361,8 +361,9 @@ def _close(state: ExchangeState, ledger: Ledger, closing: Closing) -> list[Event
     is_free = state.rules.exits_follow_positions and has_only_exits(position)
     if (position.open_buy or position.open_sell) and not is_free:
         events: list[Event] = []
-        for name in state.sessions_of[account]:
-            events += start_cancel(state, CancelReason.MARGIN_CALL, session=name, symbol=symbol)
+        for each in state.sessions_with_orders_of(account):
+            choice = {"session": each.name, "symbol": symbol, "account": each.only(account)}
+            events += start_cancel(state, CancelReason.MARGIN_CALL, **choice)
         return events
     trading, call = SpecialTrading(state, state.listings[symbol]), ledger.calls.open[account]
     number = state.take_order_number()

@@ -27,6 +27,7 @@ from replicated_exchange.oms.state.work import JobKind
 from replicated_exchange.oms.trading.account_checks import available_cash, available_to_buy
 from replicated_exchange.oms.trading.bookings import book
 from replicated_exchange.oms.trading.credit_old_rules import surplus, withdrawable, worth_of
+from replicated_exchange.oms.trading.mandates import sessions_awaiting_cash
 from replicated_exchange.oms.trading.margin_calls import amount_of_call, judge
 from replicated_exchange.oms.trading.margin_checks import credit_of
 from replicated_exchange.oms.trading.partition_cash_shortfall import (
@@ -197,9 +198,8 @@ def end_request(state: ExchangeState, purpose: int, name: str) -> list[Event]:
         partitions.post(Topic.CASH, name)
     if purpose == Purpose.ORDER:
         away = () if is_answered else tuple(x for x in silent if x in partitions.mute) or None
-        for session in state.sessions_of.get(name, ()) if state.is_divided else ():
-            if session in partitions.retries:
-                partitions.retries[session] = away
+        for session in sessions_awaiting_cash(state, name) if state.is_divided else ():
+            partitions.retries[session] = away
         state.waiting.release(line_of(name))
         state.waiting.owed = work.UNITS_TOGETHER
     elif purpose == Purpose.PAYOUT:

@@ -132,7 +132,7 @@ def read_sums(
         level = meter.read(used)
         meters[place] = most, used, meter.level
         if state.partitions.is_home and level > Meter(control, most).read(largest):
-            head = int(EventKind.LIMIT_NEARED), sums.session, sums.scope, sums.name
+            head = int(EventKind.LIMIT_NEARED), state.warned_session(sums), sums.scope, sums.name
             events.append((*head, control, used, most, level))
         is_breach |= used >= most and (level > 0 or used > last_used)
     state.summaries.readings[name] = Readings(day, (meters[0], meters[1]))

@@ -12,6 +12,7 @@ from replicated_exchange.oms.state.exchange_state import ExchangeState
 from replicated_exchange.oms.state.partitions import DECISIONS, Report, Topic
 from replicated_exchange.oms.trading.account_figures import figures_of
 from replicated_exchange.oms.trading.gain_holds import held_gains
+from replicated_exchange.oms.trading.mandates import sessions_awaiting_cash
 from replicated_exchange.oms.trading.margin_calls import owes_shares, reason_of_call
 from replicated_exchange.oms.trading.margin_liquidation import Rank, turn_of
 from replicated_exchange.oms.trading.partition_cash_shortfall import free_cash, relies_on_others
@@ -30,7 +31,7 @@ def report_of(state: ExchangeState, account: AccountState, target: int) -> Repor
     ledger, partitions, name = state.ledger, state.partitions, account.name
     assert ledger is not None, "nobody counts"
     is_deciding = any(name in partitions.wants[each] for each in DECISIONS)
-    is_deciding |= any(each in partitions.retries for each in state.sessions_of.get(name, ()))
+    is_deciding |= bool(sessions_awaiting_cash(state, name))
     call: tuple[int, ...] | None = tuple(ledger.calls.open.get(name, ()))
     if partitions.is_home and not call:  # the target may have a call from rules 6 or a lost history
         is_known = name in partitions.peers[target].reports
@@ -87,8 +88,7 @@ def keep_report(state: ExchangeState, source: int, name: str, report: Report) ->
     if before is None:
         state.partitions.post(Topic.CASH, name)
     if report.relies_on_others != (before or Report()).relies_on_others:
-        for session in state.sessions_of.get(name, ()):
-            state.note_status(state.sessions[session])
+        state.note_account_status(name)
 
 
 def forget_reports(state: ExchangeState, source: int) -> None:

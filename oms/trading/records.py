@@ -54,6 +54,13 @@ def define_sessions(state: ExchangeState, names: Iterable[str]) -> list[Event]:
     return _in_events(state, EventKind.SESSIONS_DEFINED, rows)
 
 
+def define_mandates(
+    state: ExchangeState, kind: EventKind, rows: Sequence[tuple[str, str]]
+) -> list[Event]:
+    """Record mandates that have started or ended, as rows of (session, account)."""
+    return _in_events(state, kind, rows)
+
+
 def _in_events(state: ExchangeState, kind: EventKind, rows: Sequence[Any]) -> list[Event]:
     starts = range(0, len(rows) if state.rules.explains_balances else 0, ROWS_PER_EVENT)
     return [(int(kind), "", tuple(rows[at : at + ROWS_PER_EVENT])) for at in starts]
@@ -128,6 +135,7 @@ def _state_some(state: ExchangeState, occasion: Occasion, cursor: Cursor, room: 
     ledger, is_opening = state.ledger, occasion == Occasion.OPENING
     names: list[str] = []
     sessions: list[tuple[str, str]] = []
+    mandates: list[tuple[str, str]] = []
     is_first = not (is_opening or done or rules_done)
     events = state_closing_prices(state, state.listings) if is_first else []
     units = 0
@@ -138,7 +146,9 @@ def _state_some(state: ExchangeState, occasion: Occasion, cursor: Cursor, room: 
         own = state.sessions_of.get(name, []) if is_opening else []
         names.append(name)
         sessions += ((each, name) for each in own)
-        units += _ACCOUNT_UNITS + 2 * len(own)
+        further = state.mandated.get(name, []) if is_opening else []
+        mandates += ((each.name, name) for each in further if each.trades_for(name))
+        units += _ACCOUNT_UNITS + 2 * (len(own) + len(further))
         if is_opening and (idle := state.customers.idle(name)) is not None:
             events += _balances(state, (int(occasion), date, name, clamped(idle.cash)), [], ())
         elif ledger is not None:
@@ -151,6 +161,7 @@ def _state_some(state: ExchangeState, occasion: Occasion, cursor: Cursor, room: 
     spend(state, units)
     if is_opening:
         defined = _in_events(state, EventKind.SESSIONS_DEFINED, sessions)
+        defined += _in_events(state, EventKind.MANDATES_STARTED, mandates)
         events = define_accounts(state, names) + defined + events
     done += len(names)
     if names and done < total:

@@ -74,8 +74,7 @@ def _put(
     else:
         known.pop(name, None)
     if before.keys() != after.keys():
-        for session in state.sessions_of.get(name, ()):
-            state.note_status(state.sessions[session])
+        state.note_account_status(name)
     changed = (symbol for symbol in before | after if before.get(symbol) != after.get(symbol))
     return [(name, symbol, *after.get(symbol, (0, 0))) for symbol in changed]
 

@@ -198,6 +198,7 @@ MAY_SUBMIT: Final[dict[int, str | None]] = {
     CommandKind.REVOKE_USER_KEY: "operator",
     CommandKind.MOVE_ACCOUNT: "operator",
     CommandKind.REMOVE_SESSIONS: "operator",
+    CommandKind.SET_SESSION_ACCOUNTS: "operator",
     CommandKind.SET_STATUS_AS_FIRM: "operator",
     CommandKind.CHANGE_FIRM_LIMITS: "gateway",
     CommandKind.USE_KILL_SWITCH: "gateway",

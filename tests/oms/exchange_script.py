@@ -4,17 +4,19 @@
     CLIENT1 bracket|oco|oto L1: buy 100 AAPL at 100.00 as A1; sell 100 AAPL stop 95.00 as A2[; ...]
     CLIENT1 reported oco L1: ...                   as FIX enters a list
     CLIENT1 buy|sell 1000.00 worth of AAPL at 100.00|market as A1
-    CLIENT1 replace A1 by A2: buy 50 AAPL at 100.10 [gtc]
-    CLIENT1 cancel A1 by C1: buy AAPL
-    CLIENT1 cancel all by M1[: AAPL] [buy|sell|short]
+    CLIENT1 replace A1 by A2: buy 50 AAPL at 100.10 [gtc] [for ACC1]
+    CLIENT1 cancel A1 by C1: buy AAPL [for ACC1]
+    CLIENT1 cancel all by M1[: AAPL] [buy|sell|short] [for ACC1]
     CLIENT1 cancel order 7 by C1
     CLIENT1 change order 7 by A2[ renaming]: [50][ at 100.10][ stop 99.00][ trail 0.50][ gtc]
     CLIENT1 closes 10|12.5% AAPL as A1[ by a buy|sell]
     CLIENT1 lists orders of CLIENT2 as R1[ after 7][ only 3 5]
     CLIENT1 asks about its account as R1
     add user ann of ACC1          add session CLIENT3 of ACC1
+    add account ACC3 of FIRM1[ with 1000.00]      move ACC3 to FIRM2
+    accounts of CLIENT1: ACC3 ACC4|*|none
     CLIENT1 query A1
-    CLIENT1 lists orders as R1[: AAPL] [buy|sell|short] [after 7]
+    CLIENT1 lists orders as R1[: AAPL] [buy|sell|short] [after 7] [for ACC1]
     CLIENT1 lists instruments as R1[: AAPL]
     CLIENT1 status as R1: AAPL|market
     CLIENT1 book as R1: AAPL [depth 3]
@@ -75,12 +77,20 @@ from decimal import Decimal
 
 from exchange_answers import SECOND_NS, SIDES, TIMES_IN_FORCE, describe
 from index_script import INDEX_COMMANDS, IndexLines
-from support.account_script import ACCOUNT_COMMANDS, COUNTED, OF_STATEMENTS, AccountLines, start_of
+from support.account_script import (
+    ACCOUNT_COMMANDS,
+    COUNTED,
+    OF_STATEMENTS,
+    AccountLines,
+    ending_with,
+    start_of,
+)
 from support.routing_script import ROUTING_COMMANDS, RoutingLines
 
 from replicated_exchange.gateway.outage import expire_stale
 from replicated_exchange.gateway.records.trade_history import TradeHistory
 from replicated_exchange.matching.types import PegType, SelfTradeAction
+from replicated_exchange.oms.accounts.limits import AccountType
 from replicated_exchange.oms.commands import (
     CHANNEL_BITS,
     AddReferenceData,
@@ -172,6 +182,7 @@ PRICE = rf"{PRICED}{TIME}"
 GROUP = r"(?: group (?P<group>-?\d+))?"
 REQUEST = r" as (?P<request>[^\s:]+)"
 CHOICE = r"(?:: (?P<symbol>[A-Z]+))?(?: (?P<side>buy|sell|short))?"
+FOR = r"(?: for (?P<account>\S+))?"
 REFUSED = r"(?: refused (?P<why>[A-Z_]+) (?P<found>\S+))?(?: memo (?P<memo>\S+))?"
 COMMANDS = {
     "enter": re.compile(rf"{NAMES} {TERMS}"),
@@ -186,7 +197,7 @@ COMMANDS = {
     ),
     "replace": re.compile(rf"{NAMES} replace (?P<orig>\S+) by (?P<new>\S+): {TERMS}"),
     "cancel": re.compile(
-        rf"{NAMES} cancel (?P<orig>\S+) by (?P<new>\S+): (?P<side>\w+) (?P<symbol>\S+)"
+        rf"{NAMES} cancel (?P<orig>\S+) by (?P<new>\S+): (?P<side>\w+) (?P<symbol>\S+){FOR}"
     ),
     "cancel_by_id": re.compile(rf"{NAMES} cancel order (?P<order_id>\d+) by (?P<new>\S+)"),
     "change": re.compile(
@@ -205,6 +216,11 @@ COMMANDS = {
     "describe": re.compile(rf"{NAMES} asks about its account{REQUEST}"),
     "add_user": re.compile(r"add user (?P<name>\S+) of (?P<account>\S+)"),
     "add_session": re.compile(r"add session (?P<name>\S+) of (?P<account>\S+)"),
+    "add_account": re.compile(
+        r"add account (?P<name>\S+) of (?P<firm>\S+)(?: with (?P<cash>\S+))?"
+    ),
+    "move_account": re.compile(r"move (?P<name>\S+) to (?P<firm>\S+)"),
+    "accounts_of": re.compile(rf"accounts of {NAMES}: (?P<accounts>.+)"),
     "number": re.compile(
         rf"{NAMES} number {NUMBER}: (?P<side>\w+) (?P<quantity>-?\d+) (?P<symbol>\S+) {PRICE}"
         rf"{GROUP}{REFUSED}{WANTS}"
@@ -222,8 +238,8 @@ COMMANDS = {
     "order_entry": re.compile(rf"{NAMES} order entry (?P<switch>on|off) {NUMBER}{REFUSED}"),
     "numbers": re.compile(rf"{NAMES} numbers{CHANNEL}"),
     "query": re.compile(rf"{NAMES} query (?P<name>\S+)"),
-    "cancel_all": re.compile(rf"{NAMES} cancel all by (?P<new>\S+?){CHOICE}"),
-    "orders": re.compile(rf"{NAMES} lists orders{REQUEST}{CHOICE}(?: after (?P<after>\d+))?"),
+    "cancel_all": re.compile(rf"{NAMES} cancel all by (?P<new>\S+?){CHOICE}{FOR}"),
+    "orders": re.compile(rf"{NAMES} lists orders{REQUEST}{CHOICE}(?: after (?P<after>\d+))?{FOR}"),
     "instruments": re.compile(rf"{NAMES} lists instruments{REQUEST}(?:: (?P<symbol>[A-Z]+))?"),
     "status": re.compile(rf"{NAMES} status{REQUEST}: (?P<symbol>\S+)"),
     "book": re.compile(rf"{NAMES} book{REQUEST}: (?P<symbol>\S+)(?: depth (?P<depth>\d+))?"),
@@ -378,20 +394,34 @@ class ScriptPlayer(AccountLines, IndexLines, RoutingLines):
 
     def _replace(self, session, orig, new, name, account, **terms) -> tuple:
         assert name is None, "a replace says its name after `by`"
-        assert account is None, "a replace has no account"
         number = self._next_msg_seq_num(session)
         kind = CommandKind.REPLACE_ORDER
         fields, end = self._terms(**terms)
+        if account:
+            end = (*(end or [None]), "", b"", account)
         return (*ReplaceOrder(kind, session, number, new, orig, *fields), *end)
 
     def _wait(self, seconds) -> ClockTick:
         self._now_ns = (self._now_ns // SECOND_NS + int(seconds)) * SECOND_NS
         return ClockTick(CommandKind.CLOCK_TICK)
 
-    def _cancel(self, session, orig, new, side, symbol) -> CancelOrder:
+    def _cancel(self, session, orig, new, side, symbol, account) -> tuple:
         number = self._next_msg_seq_num(session)
         kind = CommandKind.CANCEL_ORDER
-        return CancelOrder(kind, session, number, new, orig, symbol, SIDES[side])
+        end = ("", b"", account) if account else ()
+        return CancelOrder(kind, session, number, new, orig, symbol, SIDES[side]) + end
+
+    def _add_account(self, name, firm, cash) -> tuple:
+        row = name, firm, 10_000, 200_000_0000
+        funds = (((name, int(AccountType.CASH), price_of(cash)),),) if cash else ()
+        return AddReferenceData(CommandKind.ADD_REFERENCE_DATA, (), (row,), ()) + funds
+
+    def _move_account(self, name, firm) -> tuple:
+        return CommandKind.MOVE_ACCOUNT, name, firm, False
+
+    def _accounts_of(self, session, accounts) -> tuple:
+        listed = () if accounts == "none" else tuple(accounts.split())
+        return CommandKind.SET_SESSION_ACCOUNTS, session, listed
 
     def _cancel_by_id(self, session, order_id, new) -> CancelOrderById:
         number, kind = self._next_msg_seq_num(session), CommandKind.CANCEL_ORDER_BY_ID
@@ -433,15 +463,17 @@ class ScriptPlayer(AccountLines, IndexLines, RoutingLines):
         number = self._next_msg_seq_num(session)
         return QueryOrder(CommandKind.QUERY_ORDER, session, number, name, "AAPL", 1)
 
-    def _cancel_all(self, session, new, symbol, side) -> CancelOrders:
+    def _cancel_all(self, session, new, symbol, side, account) -> tuple:
         number, side = self._next_msg_seq_num(session), SIDES[side] if side else 0
         kind = CommandKind.CANCEL_ORDERS
-        return CancelOrders(kind, session, number, new, symbol or "", side)
+        return CancelOrders(kind, session, number, new, symbol or "", side) + ending_with(account)
 
-    def _orders(self, session, request, symbol, side, after) -> QueryOrders:
+    def _orders(self, session, request, symbol, side, after, account) -> tuple:
         number, side = self._next_msg_seq_num(session), SIDES[side] if side else 0
         kind, after = CommandKind.QUERY_ORDERS, int(after or 0)
-        return QueryOrders(kind, session, number, request, symbol or "", side, after)
+        return QueryOrders(kind, session, number, request, symbol or "", side, after) + ending_with(
+            account
+        )
 
     def _instruments(self, session, request, symbol) -> QueryInstruments:
         number, kind = self._next_msg_seq_num(session), CommandKind.QUERY_INSTRUMENTS

@@ -52,6 +52,7 @@ TABLES = {
     Kind.SET_ACCESS_RULES: ((rows(TWO, 3, 0),), TWO),
     Kind.SET_FEES: (((), (), rows(ACCOUNTS, "gold"), True), (*ACCOUNTS, "gold")),
     Kind.REMOVE_SESSIONS: ((("S1", "S2"),), ("S1", "S2")),
+    Kind.SET_SESSION_ACCOUNTS: (("S1", ("ACC1", "ACC2")), ("ACC1", "ACC2")),
     Kind.SET_IDENTIFIERS: ((20270105, tuple(("instrument", s, "name", "x") for s in TWO)), TWO),
     Kind.ADD_INDEX: (("TECH", "", 2, True, 1, rows("ABCDEFGHIJKLM", 5, 1)), ("TECH", "A=5", "B=5")),
     Kind.CHANGE_INDEX: (("TECH", None, 0, (), tuple("ABCDEFGHIJKLM"), False), ("TECH", "B leaves")),

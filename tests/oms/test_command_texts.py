@@ -16,6 +16,7 @@ TEXTS: dict[int, tuple[tuple[Any, ...], str]] = {
     CommandKind.SET_TRADING_STATE: (("AAPL", 1, "T1"), "market halt AAPL"),
     CommandKind.MOVE_ACCOUNT: (("ACC1", "F2", True), "accounts move ACC1 F2 --new-firm"),
     CommandKind.REMOVE_SESSIONS: ((("CLIENT1",),), "apply: remove CLIENT1"),
+    CommandKind.SET_SESSION_ACCOUNTS: (("CLIENT1", ("ACC3",)), "apply: CLIENT1 trades for ACC3"),
     CommandKind.SET_STATUS_AS_FIRM: (
         (1, "F", "", 0),
         "kill-switch --firm F --status active --as firm",

@@ -384,6 +384,7 @@ def test_runs_meet_every_event_and_every_reason():
     never_here = {"BALANCES_REPORTED", "SESSIONS_DEFINED", "PAYOUTS_BLOCKED"}  # test_statements.py
     expected -= never_here | {"SURVEILLANCE_NOTED", "CASE_WORKED"}  # test_surveillance_*.py
     expected -= {kind.name for kind in EventKind if 190 <= kind <= 206}  # test_settlement_*.py
+    expected -= {"MANDATES_STARTED", "MANDATES_ENDED"}  # test_session_accounts.py
     expected -= {"SESSION_REMOVED", "ACCOUNT_MOVED", "FIRM_REQUEST_ANSWERED"}  # test_firm_*.py
     # test_approvals.py, test_users.py and test_watchlists.py have these.
     expected -= {"NODES_CHANGE_STARTED"}

@@ -12,6 +12,7 @@ import sys
 from itertools import islice
 from random import Random
 
+from further_accounts import with_further_accounts
 from mixed_commands import MixedCommands
 from plain_commands import PlainCommands
 from random_accounts import account_commands
@@ -24,7 +25,12 @@ from replicated_exchange.oms.state.exchange_state import PARTITION_NUMBERS
 
 def script_of(seed: int, count: int) -> list[tuple[int, tuple]]:
     """Commands of all kinds, commands about accounts, nearly only plain ones, or the core's own
-    mix, by the seed."""
+    mix, by the seed. With each fifth seed, the sessions trade for several accounts."""
+    script = _of_single_accounts(seed, count)
+    return with_further_accounts(script, seed) if seed % 5 == 4 else script
+
+
+def _of_single_accounts(seed: int, count: int) -> list[tuple[int, tuple]]:
     with python_only():
         if seed % 8 == 0:
             return timed_commands(RandomCommands(seed, 0.01, Random(seed).random() / 4, 4), count)

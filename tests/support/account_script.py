@@ -9,7 +9,7 @@ commands).
     status of firm FIRM1|account ACC1|session CLIENT1|everybody[ in AAPL]: HALTED
     security AAPL: sector TECH, margin 1500, volume 1000, hard to borrow
     locate 100 AAPL for ACC1               split AAPL 4 for 1
-    CLIENT1 account as R1                  CLIENT1 positions as R1[: AAPL]
+    CLIENT1 account as R1[ for ACC1]       CLIENT1 positions as R1[: AAPL][ for ACC1]
 
 Margin is in 1/100 of a percent. Accounts that the first line does not name are house accounts.
 """
@@ -81,9 +81,12 @@ ACCOUNT_COMMANDS = {
     "site": re.compile(r"site lost, call (?P<seconds>\d+)"),
     "disks": re.compile(r"nearly full disks: (?P<nodes>none|[\d ]+)"),
     "split": re.compile(r"split (?P<symbol>\w+) (?P<new>\d+) for (?P<old>\d+)"),
-    "account": re.compile(r"(?P<session>\w+) account as (?P<request>\w+)"),
+    "account": re.compile(
+        r"(?P<session>\w+) account as (?P<request>\w+)(?: for (?P<account>\w+))?"
+    ),
     "positions": re.compile(
         r"(?P<session>\w+) positions as (?P<request>\w+)(?:: (?P<symbol>\w+))?"
+        r"(?: for (?P<account>\w+))?"
     ),
 }
 
@@ -114,6 +117,11 @@ def operator_command(line: str) -> Command:
     )
     lines = RoutingLines() if name in ROUTING_COMMANDS else AccountLines()
     return getattr(lines, f"_{name}")(**match.groupdict())
+
+
+def ending_with(account: str | None) -> tuple[str, ...]:
+    """The account with which a command may end."""
+    return (account,) if account else ()
 
 
 class AccountLines:
@@ -166,13 +174,16 @@ class AccountLines:
     def _split(self, symbol, new, old) -> SplitShares:
         return SplitShares(CommandKind.SPLIT_SHARES, symbol, int(new), int(old))
 
-    def _account(self, session, request) -> QueryAccount:
+    def _account(self, session, request, account) -> Command:
         number = self._next_msg_seq_num(session)
-        return QueryAccount(CommandKind.QUERY_ACCOUNT, session, number, request)
+        return QueryAccount(CommandKind.QUERY_ACCOUNT, session, number, request) + ending_with(
+            account
+        )
 
-    def _positions(self, session, request, symbol) -> QueryPositions:
+    def _positions(self, session, request, symbol, account) -> Command:
         number = self._next_msg_seq_num(session)
-        return QueryPositions(CommandKind.QUERY_POSITIONS, session, number, request, symbol or "")
+        query = QueryPositions(CommandKind.QUERY_POSITIONS, session, number, request, symbol or "")
+        return query + ending_with(account)
 
 
 def named(scope: int, name: str) -> str:
@@ -357,6 +368,8 @@ ACCOUNT_DESCRIPTIONS = {
         f"{name} of {firm} has type {kind}" for name, firm, kind, *_ in rows
     ),
     EventKind.SESSIONS_DEFINED: lambda _, rows: "; ".join(f"{a} belongs to {b}" for a, b in rows),
+    EventKind.MANDATES_STARTED: lambda _, rows: "; ".join(f"{a} trades for {b}" for a, b in rows),
+    EventKind.MANDATES_ENDED: lambda _, rows: "; ".join(f"{a} has lost {b}" for a, b in rows),
     EventKind.PAYOUTS_BLOCKED: lambda _, account, is_blocked, note: (
         f"payouts of {account} are {'blocked' if is_blocked else 'allowed'}"
     ),

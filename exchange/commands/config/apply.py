@@ -54,6 +54,7 @@ from replicated_exchange.exchange.config.differences import (
     differences,
     has_other_routing,
     other_midpoint_books,
+    other_session_accounts,
 )
 from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.fair_access import other_rules
@@ -74,6 +75,7 @@ from replicated_exchange.exchange.volumes import (
 )
 from replicated_exchange.gateway.control import Refused
 from replicated_exchange.oms.commands import (
+    ALL_OF_THE_FIRM,
     AddReferenceData,
     ChangeAccounts,
     ChangeInstruments,
@@ -83,6 +85,7 @@ from replicated_exchange.oms.commands import (
     SetApprovals,
     SetKycRules,
     SetMidpointBooks,
+    SetSessionAccounts,
 )
 from replicated_exchange.oms.queries import catalog
 from replicated_exchange.oms.state.replicated_configuration import ReplicatedConfiguration
@@ -110,7 +113,7 @@ _PATIENCE_S: Final = 900.0
     is_flag=True,
     help="Also apply changed values: the firms and order limits of accounts, the rules "
     "of closed instruments, names, delays, batches, midpoint books and [signup]. Turn off what "
-    "[kyc] no longer has.",
+    "[kyc] no longer has, and take from sessions the accounts that they no longer list.",
 )
 @yes_option
 def apply(config: Config, changes: bool, yes: bool) -> None:
@@ -172,6 +175,14 @@ def apply(config: Config, changes: bool, yes: bool) -> None:
     waiting += proposed
     moves = move_accounts(config, held, is_wanted=changes)
     waiting += moves.waiting
+    lists = (
+        [] if waiting else _account_lists(file, held, is_trusted=changes)
+    )  # after their accounts
+    done["changed accounts of sessions"] = lists
+    for row in lists:
+        waiting += proposals_in(
+            act(config, SetSessionAccounts(CommandKind.SET_SESSION_ACCOUNTS, *row))
+        )
     facts: dict[str, Any] = removal.facts | moves.facts
     make_certificates(config)
     if config.tls.roles:
@@ -287,14 +298,24 @@ def _books_and_delays(
             yield what, due, command
 
 
+def _account_lists(
+    file: Config, held: ReplicatedConfiguration, *, is_trusted: bool
+) -> list[tuple[str, tuple[str, ...]]]:
+    """The further accounts to give to sessions. A list that loses an account cancels orders, and so
+    needs --changes."""
+    theirs = dict(held.session_accounts)
+    return [
+        (name, ours)
+        for name, ours in other_session_accounts(file, held)
+        if is_trusted or ours == ALL_OF_THE_FIRM or set(ours) >= set(theirs.get(name, ()))
+    ]
+
+
 def _sessions_that_stay(config: Config, held: ReplicatedConfiguration) -> list[str]:
     """A sentence about the sessions to which the file gives another account."""
     wanted = config.sessions
     stay = [f"{name} ({own})" for name, own in held.sessions if wanted.get(name, own) != own]
-    remedy = (
-        "give the new account's session another name. Put the old account back before a gateway "
-        "restarts, or the session's orders will be rejected"
-    )
+    remedy = "give the new account's session another name, or list the account under `accounts`"
     return [f"these sessions stay with their accounts: {listed(stay)}; {remedy}"] if stay else []
 
 

@@ -11,7 +11,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from replicated_exchange.gateway.fix.application.texts import Message, news
+from replicated_exchange.gateway.fix.application.texts import Message, foreign_account_text, news
 from replicated_exchange.oms.accounts.limit_sums import ORDERS
 from replicated_exchange.oms.accounts.limits import AccountType, Scope, Status
 from replicated_exchange.oms.accounts.statuses import Party
@@ -29,7 +29,7 @@ POSITION_REPORT: Final = "AP"
 COLLATERAL_REPORT: Final = "BA"
 COLLATERAL_ACK: Final = "BG"
 
-NOT_AUTHORIZED: Final = 3  # PosReqResult(728)
+_NOT_AUTHORIZED: Final = 3  # PosReqResult(728)
 NOT_SUPPORTED: Final = 4
 _VALID, _NONE_FOUND = 0, 2
 _COMPLETED, _WITH_WARNINGS, _REJECTED = 0, 1, 2  # PosReqStatus(729)
@@ -75,6 +75,10 @@ def positions(event: Event, event_seq: int, transact_time: str, lacking: str = "
     head = f"721={event_seq}\x01710={listed.request_id}\x01"
     whose = _whose(listed.account, listed.firm, listed.account_type)
     if listed.symbol == "":
+        if not listed.firm:
+            names = str(event_seq), listed.request_id, listed.account, str(_CUSTOMER)
+            text = foreign_account_text(listed.account)
+            return POSITIONS_ACK, positions_refused(*names, _NOT_AUTHORIZED, text)
         if listed.total < 0:
             refused = f"727=0\x01728={NOT_SUPPORTED}\x01729={_REJECTED}\x01"
             return POSITIONS_ACK, f"{head}{refused}{whose}58={NOT_COUNTED}\x01"
@@ -103,7 +107,8 @@ def collateral(event: Event, event_seq: int) -> Message:
     """The message of an AccountReported."""
     account = AccountReported(*event)
     if not account.is_counted:
-        return COLLATERAL_ACK, collateral_refused(account.request_id, NOT_COUNTED)
+        text = NOT_COUNTED if account.firm else foreign_account_text(account.account)
+        return COLLATERAL_ACK, collateral_refused(account.request_id, text)
     inquiry = f"909={account.request_id}\x01" if account.request_id else ""
     is_last = "N" if account.remaining else "Y"
     free = account.equity - account.margin

@@ -105,12 +105,26 @@ LISTED_KINDS: Final = {
 """The events that form a long answer -> the MsgType that they answer."""
 
 
+def page_query(command: Command) -> QueryOrders:
+    """A QueryOrders without the account with which it may end."""
+    return QueryOrders(*command[: len(QueryOrders._fields)])
+
+
+def next_page(first: Command, last: OrderListed) -> Command:
+    """The QueryOrders for the orders after `last`. Only the first page consumes the MsgSeqNum,
+    because the numbers may restart at 1 before a later one is applied."""
+    query = page_query(first)._replace(
+        msg_seq_num=0, request_id=last.request_id, after_order_id=last.order_id
+    )
+    return query + first[len(query) :]
+
+
 class Listings:
     """The open queries of one connection. Those of an earlier one get no further pages."""
 
     def __init__(self) -> None:
         self._counts: Counter[str] = Counter()
-        self._pages: dict[str, tuple[QueryOrders, int]] = {}
+        self._pages: dict[str, tuple[Command, int]] = {}
         """MassStatusReqID(584) -> the request, and the orders reported on its current page."""
 
     def refusal(self, message: FixMessage) -> str | None:
@@ -129,12 +143,9 @@ class Listings:
         """Count the commands of a query that goes to the cluster."""
         self._counts[msg_type] += len(commands)
         if msg_type == "AF":
-            # The first page consumes the MsgSeqNum. Later pages carry none, because the numbers may
-            # restart at 1 before they are applied.
-            request = QueryOrders(*commands[0])._replace(msg_seq_num=0)
-            self._pages[request.request_id] = request, 0
+            self._pages[page_query(commands[0]).request_id] = commands[0], 0
 
-    def count(self, event: Event) -> QueryOrders | None:
+    def count(self, event: Event) -> Command | None:
         """Count an event of LISTED_KINDS. After the last order of a page, return the request for
         the next page."""
         msg_type = LISTED_KINDS[event[0]]
@@ -146,7 +157,7 @@ class Listings:
             self._counts[msg_type] -= 1
         return None
 
-    def _next_page(self, listed: OrderListed) -> QueryOrders | None:
+    def _next_page(self, listed: OrderListed) -> Command | None:
         if listed.request_id not in self._pages:
             return None
         request, reported = self._pages.pop(listed.request_id)
@@ -155,4 +166,4 @@ class Listings:
             return None
         reported = (reported + 1) % ORDERS_PER_PAGE
         self._pages[listed.request_id] = request, reported
-        return None if reported else request._replace(after_order_id=listed.order_id)
+        return None if reported else next_page(request, listed)

@@ -43,6 +43,7 @@ from replicated_exchange.gateway.fix.application.texts import (
     CANCEL_TEXTS,
     Facts,
     Message,
+    foreign_account_text,
     money,
     news,
     reject_text,
@@ -490,7 +491,11 @@ def _listed(event: Event, at: _Occasion) -> Message:
             more = terms_text(listed.terms, at.dialect) + _waiting_exit(listed, at.dialect) + more
         return EXECUTION_REPORT, _status(event, at, more)
     further = "further " if listed.total else ""
-    more += f"58=No {further}open order of this session matches the request\x01"
+    if listed.account and not listed.total:
+        more += f"103={at.dialect.ord_rej_reason(RejectReason.UNKNOWN_ACCOUNT)}\x01"
+        more += f"58={foreign_account_text(listed.account)}\x01"
+    else:
+        more += f"58=No {further}open order of this session matches the request\x01"
     return EXECUTION_REPORT, _no_order(listed, at, "", more)
 
 

@@ -22,9 +22,6 @@ from replicated_exchange.gateway.fix.application.accounts import (
     collateral_refused,
     positions_refused,
 )
-from replicated_exchange.gateway.fix.application.accounts import (
-    NOT_AUTHORIZED as POSITIONS_NOT_AUTHORIZED,
-)
 from replicated_exchange.gateway.fix.application.allocations import (
     Rejection,
     read_allocation,
@@ -54,7 +51,6 @@ from replicated_exchange.gateway.fix.application.terms import (
     not_supported,
     read_terms,
 )
-from replicated_exchange.gateway.fix.application.texts import Facts, reject_text
 from replicated_exchange.matching.types import OrderType, TimeInForce
 from replicated_exchange.oms.attribution import FIX_MEMO, FIX_TAGS, LONGEST_FIX_MEMO, RESENT_MEMO
 from replicated_exchange.oms.commands import (
@@ -76,7 +72,6 @@ from replicated_exchange.oms.commands import (
     QueryOrders,
     QueryPositions,
 )
-from replicated_exchange.oms.events import RejectReason
 from replicated_exchange.oms.identifiers import DEFAULT_CURRENCY
 from replicated_exchange.oms.queries.trading_session import unknown_session
 from replicated_exchange.oms.terms import SAME_AT_MIDPOINT, Terms
@@ -430,9 +425,6 @@ def replace(message: FixMessage, seq: int, now: str, sender: Sender) -> Outcome:
         return missing_id_reject(message, seq, 41)
     cl_ord_id = get(11) or ""
     asked = _asked(message, now, sender, SAME_TIME_IN_FORCE)
-    if (get(1) or sender.account) != sender.account:
-        facts = Facts(get(1) or "", sender.account)
-        asked = Refusal(OTHER_REASON, reject_text(RejectReason.UNKNOWN_ACCOUNT, facts))
     memo = attribution_memo(message) if message.has_any(_PARTY_ROLE) else b""
     if len(memo) > LONGEST_FIX_MEMO:
         asked, memo = _LONG_PARTIES, b""
@@ -445,6 +437,8 @@ def replace(message: FixMessage, seq: int, now: str, sender: Sender) -> Outcome:
     names = cl_ord_id, get(41) or "", get(55) or ""
     command = (_REPLACE, sender.session, seq, *names, *order)  # an oms.commands.ReplaceOrder
     order_id = _given_order_id(message)
+    if named := _named_account(message):
+        return ((*command, None if terms is None else tuple(terms), order_id, memo, *named),)
     if memo:
         return ((*command, None if terms is None else tuple(terms), order_id, memo),)
     if order_id:
@@ -473,10 +467,18 @@ def cancel(message: FixMessage, seq: int, now: str, sender: Sender) -> Outcome:
         _CANCEL, sender.session, seq, get(11) or "", get(41) or "", get(55) or "", side
     )
     order_id = _given_order_id(message)
-    # A cancel must not fail for its parties.
-    if message.has_any(_PARTY_ROLE) and len(memo := attribution_memo(message)) <= LONGEST_FIX_MEMO:
-        return ((*command, order_id, memo),)
+    memo = attribution_memo(message) if message.has_any(_PARTY_ROLE) else b""
+    if len(memo) > LONGEST_FIX_MEMO:  # a cancel must not fail for its parties
+        memo = b""
+    if (named := _named_account(message)) or memo:
+        return ((*command, order_id, memo, *named),)
     return ((*command, order_id),) if order_id else (command,)
+
+
+def _named_account(message: FixMessage) -> tuple[str, ...]:
+    """Account(1) as the optional last field of a command, which the exchange judges. No account has
+    a name that is long enough to be cut."""
+    return (account[:MAX_NAME_LENGTH],) if (account := message.get(1)) else ()
 
 
 def _given_order_id(message: FixMessage) -> str:
@@ -521,7 +523,8 @@ def cancel_orders(message: FixMessage, seq: int, now: str, sender: Sender) -> Ou
         code = _TYPE_NOT_SUPPORTED if scope not in (_OF_SYMBOL, _ALL) else _OTHER_REASON
         body = f"{head}531=0\x01532={code}\x0158={choice}\x0160={now}\x01"
         return Answer(ORDER_MASS_CANCEL_REPORT, body)
-    return (CancelOrders(int(CommandKind.CANCEL_ORDERS), sender.session, seq, cl_ord_id, *choice),)
+    command = CancelOrders(int(CommandKind.CANCEL_ORDERS), sender.session, seq, cl_ord_id, *choice)
+    return (command + _named_account(message),)
 
 
 def query_orders(message: FixMessage, seq: int, now: str, sender: Sender) -> Outcome:
@@ -530,7 +533,8 @@ def query_orders(message: FixMessage, seq: int, now: str, sender: Sender) -> Out
     if isinstance(choice, str):
         return business_reject(message, seq, OTHER, choice)
     kind = int(CommandKind.QUERY_ORDERS)
-    return (QueryOrders(kind, sender.session, seq, message.get(584) or "", *choice, 0),)
+    command = QueryOrders(kind, sender.session, seq, message.get(584) or "", *choice, 0)
+    return (command + _named_account(message),)
 
 
 def _choice(message: FixMessage, tag: int) -> tuple[str, int] | str:
@@ -618,28 +622,29 @@ def query_books(message: FixMessage, seq: int, now: str, sender: Sender) -> Outc
 def query_positions(message: FixMessage, seq: int, now: str, sender: Sender) -> Outcome:
     """RequestForPositions(AN)."""
     get = message.get
-    reason, text = NOT_SUPPORTED, _subscription(message)
-    if get(1) != sender.account:
-        reason = POSITIONS_NOT_AUTHORIZED
-        text = f"Account(1) {get(1)} does not belong to this session"
-    elif get(724) != _POSITIONS:
+    text = _subscription(message)
+    if get(724) != _POSITIONS:
         text = not_supported(724, get(724), "use 0").text
     if text:
         names = f"{sender.exec_id_prefix}{seq}", get(710) or "", get(1) or "", get(581) or ""
-        return Answer(POSITIONS_ACK, positions_refused(*names, reason, text))
+        return Answer(POSITIONS_ACK, positions_refused(*names, NOT_SUPPORTED, text))
     kind = int(CommandKind.QUERY_POSITIONS)
-    return (QueryPositions(kind, sender.session, seq, get(710) or "", get(55) or ""),)
+    command = QueryPositions(kind, sender.session, seq, get(710) or "", get(55) or "")
+    return (command + _further_account(message, sender),)
 
 
 def query_collateral(message: FixMessage, seq: int, now: str, sender: Sender) -> Outcome:
     """CollateralInquiry(BB)."""
     get = message.get
     inquiry_id, text = get(909) or "", _subscription(message)
-    if get(1) not in (None, sender.account):
-        text = f"Account(1) {get(1)} does not belong to this session"
     if text:
         return Answer(COLLATERAL_ACK, collateral_refused(inquiry_id, text))
-    return (QueryAccount(int(CommandKind.QUERY_ACCOUNT), sender.session, seq, inquiry_id),)
+    command = QueryAccount(int(CommandKind.QUERY_ACCOUNT), sender.session, seq, inquiry_id)
+    return (command + _further_account(message, sender),)
+
+
+def _further_account(message: FixMessage, sender: Sender) -> tuple[str, ...]:
+    return () if message.get(1) == sender.account else _named_account(message)
 
 
 def allocate(message: FixMessage, seq: int, now: str, sender: Sender) -> Outcome:

@@ -91,6 +91,7 @@ CANCEL_TEXTS: Final[dict[int, str]] = {
 _FIX_NAMES: Final = {
     "symbol": "Symbol(55)",
     "side": "Side(54)",
+    "account": "Account(1)",
     "order_type": "OrdType(40)",
     "time_in_force": "TimeInForce(59)",
     "order_id": "OrderID(37)",
@@ -136,6 +137,17 @@ def _with_tag(said: int | str) -> str:
     OrdType(40) P`."""
     words = _ORDER_TYPE.sub(lambda found: f"OrdType(40) {chr(int(found[1]))}", str(said)).split(" ")
     return " ".join(_FIX_NAMES.get(word, word) for word in words)
+
+
+def foreign_account_text(account: int | str) -> str:
+    return f"Account(1) {account} does not belong to this session"
+
+
+def _unknown_account(facts: Facts) -> str:
+    """Only a session with one account has it as the limit."""
+    if not facts.limit:
+        return foreign_account_text(facts.found)
+    return f"Account(1) {facts.found} is not the account {facts.limit} of this session"
 
 
 def _last_word(found: int | str) -> str:
@@ -409,9 +421,7 @@ _REJECTIONS: Final[dict[RejectCodes, dict[int, str | Callable[[Facts], str]]]] =
         ),
     },
     RejectCodes(15, 99): {
-        RejectReason.UNKNOWN_ACCOUNT: (
-            "Account(1) {found} is not the account {limit} of this session"
-        ),
+        RejectReason.UNKNOWN_ACCOUNT: _unknown_account,
     },
     RejectCodes(16, 99): {
         RejectReason.PRICE_OUT_OF_BAND: (

@@ -13,6 +13,7 @@ from typing import Final
 
 from replicated_exchange.gateway.fix.application.accounts import collateral, positions
 from replicated_exchange.gateway.fix.application.failed_reports import report_or_news
+from replicated_exchange.gateway.fix.application.open_requests import next_page, page_query
 from replicated_exchange.gateway.fix.application.reports import (
     ORDER_MASS_CANCEL_REPORT,
     application_message,
@@ -157,7 +158,7 @@ class MassCancel(Join):
         """The answer to a large cancel comes later."""
 
     def finish(self, now: str) -> list[Message]:
-        asked, answers = CancelOrders(*self._asked), self._in_order()
+        asked, answers = CancelOrders(*self._asked[: len(CancelOrders._fields)]), self._in_order()
         parts = [OrdersCanceled(*each.event) for each in answers]
         canceled, text = sum(each.canceled for each in parts), ""
         if self.missing:
@@ -256,9 +257,7 @@ class Orders(Query):
         if not listed.remaining:
             del self.numbers[partition]
         elif self._listed[partition] % ORDERS_PER_PAGE == 0:
-            return QueryOrders(*self._asked)._replace(
-                msg_seq_num=0, request_id=str(self.key), after_order_id=listed.order_id
-            )
+            return next_page(self._asked, listed._replace(request_id=str(self.key)))
         return None
 
     def due(self, *, is_overtaken: bool = False) -> list[Message]:
@@ -271,7 +270,7 @@ class Orders(Query):
     def finish(self, now: str) -> list[Message]:
         if self.missing or self._latest is None:
             return self.due(is_overtaken=True) + self._lacking("the list of orders is incomplete")
-        messages, asked = self.due(), QueryOrders(*self._asked)
+        messages, asked = self.due(), page_query(self._asked)
         last = self._held[0] if self._held else self._latest
         listed = OrderListed(*last.event)
         if not self._held:
@@ -339,7 +338,8 @@ class Collateral(Query):
             return self._lacking("the sums of the account are not known")
         answers = self._in_order()
         parts = [AccountReported(*each.event) for each in answers]
-        joined = account_report(parts)._replace(request_id=self._request_id)
+        refused = next((each for each in parts if not each.firm), None)
+        joined = (refused or account_report(parts))._replace(request_id=self._request_id)
         return [collateral(joined, answers[0].event_seq)]
 
 

@@ -54,7 +54,10 @@ class FixSessionSettings(FixClientSettings):
     """FIX clients that trade, one session each."""
 
     account: Annotated[str, ACCOUNT] = ""
-    """Account that its orders are booked on."""
+    """Account of the orders that have no Account(1)."""
+    accounts: tuple[Annotated[str, ACCOUNT], ...] = ()
+    """Further accounts of the same firm that its requests may name in Account(1); ["*"] means all
+    accounts of that firm, also those that join it later."""
     cancel_on_disconnect: bool = False
     """Cancel the session's open orders when its connection ends."""
     max_messages_per_s: Annotated[int, Meta(ge=0, le=1_000_000, examples=[100])] = 0

@@ -14,6 +14,7 @@
     X(MarkRules) X(Repeats) X(MidpointBook)                                                        \
     X(Order) X(OrderPool) X(OrderSet) X(Position) X(PriceLevel) X(PriceProtection) X(Row)          \
     X(Security) X(SelfTradeGroups) X(Session) X(SessionGuard) X(SpecialOrder) X(StopOrders)        \
+    X(Mandate)                                                                                     \
     X(Terms) X(Trades) X(Waiting) X(Work) X(Waiter) X(FairAccess) X(MinimumQuantityOrders)
 
 #define SLOTS(X)                                                                                   \
@@ -88,10 +89,11 @@
     X(Security, is_hard_to_borrow) X(Security, mark) X(Security, rate_bps) X(Position, sector)     \
     X(Security, volume)                                                                            \
     X(SelfTradeGroups, is_known) X(SelfTradeGroups, _sizes)                                        \
-    X(Session, account) X(Session, cancel_on_disconnect) X(Session, guard) X(Session, is_open)     \
+    X(Mandate, account) X(Mandate, guard) X(Mandate, statuses)                                     \
+    X(Session, cancel_on_disconnect) X(Session, is_open)                                           \
     X(Session, last_msg_seq_num) X(Session, last_numbers) X(Session, name)                         \
     X(Session, is_short_of_disk) X(Session, place)                                                 \
-    X(Session, order_entry_enabled) X(Session, statuses) X(Session, takes_orders)                  \
+    X(Session, order_entry_enabled) X(Session, takes_orders)                                       \
     X(SessionGuard, account) X(SessionGuard, free_ns) X(SessionGuard, last_order)                  \
     X(SessionGuard, repeated_ns) X(SessionGuard, repeats) X(SessionGuard, ledger)                  \
     X(SpecialOrder, _stop_price) X(SpecialOrder, _wanted_qty) X(SpecialOrder, display_qty)         \

@@ -11,6 +11,7 @@ static void keep_materialized(Store *store, uint32_t slot, PyObject *order)
     Record *record = record_at(store, slot);
     RESERVE(store->materialized, store->materialized_room, store->materialized_count + 1);
     record->flags = (uint16_t)((record->flags | MATERIALIZED) & ~(COUNTED | WITH_TERMS));
+    record->flags &= (uint16_t)~OF_FURTHER_ACCOUNT;
     record->materialized_place = (uint32_t)store->materialized_count;
     store->materialized[store->materialized_count++] = (Materialized){Py_NewRef(order), slot};
     SET_NUMBER(order, Order, record, slot);
@@ -35,10 +36,10 @@ static void compact_if_due(Store *store)
 }
 
 /* The position that holds an open order. NULL where none are counted. */
-static PyObject *position_of_order(const SessionOrders *session, const Book *book)
+static PyObject *position_of_order(const Mandate *mandate, const Book *book)
 {
-    PyObject *guard = FIELD(session->object, Session, guard);
-    return guard == Py_None ? NULL : position_of(guard, FIELD(book->object, Listing, symbol));
+    PyObject *guard = guard_of(mandate);
+    return guard ? position_of(guard, FIELD(book->object, Listing, symbol)) : NULL;
 }
 
 static PyObject *new_terms(const Terms *terms)
@@ -95,14 +96,15 @@ PyObject *materialize(Store *store, uint32_t slot)
     compact_if_due(store);
     const SessionOrders *session = store->sessions[record->session];
     const Book *book = store->books[record->book];
-    PyObject *position = record->flags & COUNTED ? position_of_order(session, book) : NULL;
+    const Mandate *mandate = mandate_at(store, slot);
+    PyObject *position = record->flags & COUNTED ? position_of_order(mandate, book) : NULL;
     if (record->flags & COUNTED && position == NULL)
         return BROKEN("the position of order %llu is gone",
                       (unsigned long long)order_id_of(store, record));
     uint32_t leaves_qty = record->flags & OPEN ? leaves_of(record) : 0;
     PyTypeObject *class = record->flags & WITH_TERMS ? layout.SpecialOrder : layout.Order;
     PyObject *order = allocated(class->tp_alloc(class, 0));
-    PyObject *account = FIELD(session->object, Session, account);
+    PyObject *account = account_of(mandate);
     if (record->flags & WITH_TERMS)
         set_special_fields(order, special_at(store, slot), FIELD(account, Account, firm));
     FIELD(order, Order, cl_ord_id) = allocated(new_str(name_of(&session->names, record->name)));
@@ -228,7 +230,7 @@ static int places_of(const Record *record, const Terms *terms)
 
 /* Whether `materialize` would give an open order the fields that it has now. Sets COUNTED. */
 static bool rests_as_a_record(const Store *store, PyObject *order, Record *record,
-                              const Special *special)
+                              const Special *special, const Mandate *mandate)
 {
     bool fits = true, is_pegged = special->terms.peg != 0;
     wide leaves_qty = NUMBER(order, Order, leaves_qty);
@@ -238,11 +240,10 @@ static bool rests_as_a_record(const Store *store, PyObject *order, Record *recor
         FIELD(order, Order, level) != level_of(store, record) ||
         (record->price ? record->price != store->levels.all[record->level].price : !is_pegged))
         return false;
-    PyObject *position =
-        position_of_order(store->sessions[record->session], store->books[record->book]);
+    PyObject *position = position_of_order(mandate, store->books[record->book]);
     if (position)
         record->flags |= COUNTED;
-    else if (FIELD(store->sessions[record->session]->object, Session, guard) != Py_None)
+    else if (guard_of(mandate))
         return false;
     uint32_t held_price = is_pegged ? special->held_price : record->price;
     return FIELD(order, Order, position) == (position ? position : Py_None) &&
@@ -254,9 +255,20 @@ static bool rests_as_a_record(const Store *store, PyObject *order, Record *recor
 typedef struct {
     Record record;
     Special special;
+    const Mandate *mandate;
     uint64_t cum_value;
     bool has_terms;
 } Fields;
+
+const Mandate *mandate_of_order(const SessionOrders *session, PyObject *order)
+{
+    Text account;
+    PyObject *keeper = NULL, *name = FIELD(order, Order, account);
+    bool is_named = PyUnicode_Check(name) && text_of_str(name, &account, &keeper) && account.size;
+    const Mandate *mandate = is_named ? mandate_named(session, account) : NULL;
+    Py_XDECREF(keeper);
+    return mandate;
+}
 
 /* Read the Order of a materialized record. False: a record cannot hold it. */
 static bool read_fields(const Store *store, uint32_t slot, Fields *fields)
@@ -269,7 +281,9 @@ static bool read_fields(const Store *store, uint32_t slot, Fields *fields)
     if (!(record->flags & NAMED) || !(fields->has_terms || Py_IS_TYPE(order, layout.Order)))
         return false;
     const SessionOrders *session = store->sessions[record->session];
-    PyObject *firm = FIELD(FIELD(session->object, Session, account), Account, firm);
+    if ((fields->mandate = mandate_of_order(session, order)) == NULL)
+        return false;
+    PyObject *firm = FIELD(account_of(fields->mandate), Account, firm);
     if (fields->has_terms && !copy_special_fields(order, firm, &fields->special))
         return false;
     COPY_OFFSET(record->id_offset, store->base, order, Order, order_id);
@@ -286,14 +300,14 @@ static bool read_fields(const Store *store, uint32_t slot, Fields *fields)
     return fits && !fields->cum_value == !record->cum_qty &&
            find_book(store, FIELD(order, Order, symbol), record) &&
            str_is(FIELD(order, Order, cl_ord_id), name_of(&session->names, record->name)) &&
-           str_is(FIELD(order, Order, owner), session->name) &&
-           str_is(FIELD(order, Order, account), session->account);
+           str_is(FIELD(order, Order, owner), session->name);
 }
 
 static void write_fields(Store *store, uint32_t slot, const Fields *fields, int flags)
 {
     *record_at(store, slot) = fields->record;
     record_at(store, slot)->flags = (uint16_t)(flags | (fields->has_terms ? WITH_TERMS : 0));
+    set_mandate(store, slot, fields->mandate);
     if (fields->cum_value)
         *cum_value_place(store, slot) = fields->cum_value;
     if (fields->has_terms)
@@ -325,7 +339,8 @@ bool make_compact(Store *store, uint32_t slot)
         return false;
     /* No rule reads the position of a closed order: a snapshot does not keep it either. */
     if (is_open ? fields.record.book != before->book ||
-                      !rests_as_a_record(store, order, &fields.record, &fields.special)
+                      !rests_as_a_record(store, order, &fields.record, &fields.special,
+                                         fields.mandate)
                 : NUMBER(order, Order, leaves_qty) != 0 || FIELD(order, Order, level) != Py_None)
         return false;
     drop_materialized(store, slot);

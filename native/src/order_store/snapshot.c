@@ -154,7 +154,9 @@ static void write_row(const Store *store, uint32_t slot, Buffer *buffer)
 {
     const Record *order = record_at(store, slot);
     Text name = name_of(&store->sessions[order->session]->names, order->name);
-    uint8_t *at = write_array(room_for(buffer, LONGEST_ROW + name.size), ROW_FIELDS);
+    Text account = order->flags & OF_FURTHER_ACCOUNT ? mandate_at(store, slot)->account : NO_TEXT;
+    uint8_t *at = room_for(buffer, LONGEST_ROW + LONGEST_HEAD + name.size + account.size);
+    at = write_array(at, ROW_FIELDS + (account.size > 0));
     bool fits = true;
     wide place = NUMBER(store->sessions[order->session]->object, Session, place);
     at = write_bin(write_unsigned(at, (uint64_t)place), name);
@@ -177,8 +179,9 @@ static void write_row(const Store *store, uint32_t slot, Buffer *buffer)
     at = write_unsigned(write_unsigned(at, order->status), order->group_id);
     bool is_held = order->flags & COUNTED;
     at = write_signed(at, is_held ? (int64_t)held_price_of(store, slot) - order->price : 0);
-    written_to(buffer, order->flags & WITH_TERMS ? write_special(at, special_at(store, slot))
-                                                 : write_array(at, 0));
+    at = order->flags & WITH_TERMS ? write_special(at, special_at(store, slot))
+                                   : write_array(at, 0);
+    written_to(buffer, account.size > 0 ? write_str(at, account) : at);
 }
 
 static bool write_object(PyObject *order, PyObject *pack_order, Buffer *buffer)
@@ -228,7 +231,7 @@ PyObject *pack_orders(Store *store, const uint32_t *slots, size_t count, size_t 
 typedef struct {
     Record record;
     Special special;
-    Text bytes, name;
+    Text bytes, name, account;
     uint64_t hash, cum_value, leaves_qty;
     int64_t held_price;
     bool fits;
@@ -280,7 +283,8 @@ static void read_special(Reader *reader, Special *special)
 static bool read_row(const Store *store, Reader *reader, uint64_t last_reference, Row *row)
 {
     Record *order = &row->record;
-    if (read_array(reader) != ROW_FIELDS)
+    size_t fields = read_array(reader);
+    if (fields != ROW_FIELDS && fields != ROW_FIELDS + 1)
         return false;
     order->session = (uint32_t)read_up_to(reader, UINT32_MAX);
     row->name = read_bin(reader);
@@ -307,6 +311,7 @@ static bool read_row(const Store *store, Reader *reader, uint64_t last_reference
     } else if (special_fields != 0) {
         return false;
     }
+    row->account = fields > ROW_FIELDS ? read_str(reader) : NO_TEXT;
     int side = order->side;
     return !reader->failed && order_id > store->base &&
            order->session < store->session_names.count && store->sessions[order->session]->object &&
@@ -371,14 +376,18 @@ static Loading load_record(Store *store, Row *row, const Destination *to)
     uint32_t entry = names_find(&session->names, row->name, row->hash);
     if (entry == NO_ENTRY || *target_of(&session->names, entry) != AN_ORDER)
         return LEFT_TO_PYTHON;
-    PyObject *guard = to->is_closed ? Py_None : FIELD(session->object, Session, guard);
+    const Mandate *mandate = mandate_named(session, row->account);
+    if (mandate == NULL || (mandate == &session->own && row->account.size > 0))
+        return LEFT_TO_PYTHON;
+    PyObject *guard = to->is_closed ? NULL : guard_of(mandate);
     PyObject *symbol = FIELD(store->books[order->book]->object, Listing, symbol);
-    PyObject *position = guard == Py_None ? NULL : position_of(guard, symbol);
-    if (guard != Py_None && position == NULL)
+    PyObject *position = guard ? position_of(guard, symbol) : NULL;
+    if (guard && position == NULL)
         return LEFT_TO_PYTHON;
 
     uint32_t slot = new_slot(store);
     *record_at(store, slot) = *order;
+    set_mandate(store, slot, mandate);
     if (row->cum_value)
         *cum_value_place(store, slot) = row->cum_value;
     row->special.held_price = position ? (uint32_t)row->held_price : 0;

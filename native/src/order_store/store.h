@@ -37,6 +37,7 @@ enum {
     BOOKED_HIDDEN = 256,
     COUNTED = 512,     /* a compact open order whose position holds what is left of it */
     WITH_TERMS = 1024, /* a compact SpecialOrder, whose `Special` is valid */
+    OF_FURTHER_ACCOUNT = 32768, /* not of its session's own account: see `mandate_at` */
 };
 
 /* Listing.special and Listing.pegs. The flag of a member is IN_SPECIAL << set. */
@@ -74,12 +75,20 @@ typedef struct {
     uint32_t before, after;
 } Links;
 
+/* An account, as one session trades for it. */
+typedef struct {
+    PyObject *object; /* the Mandate, which is the Session for its own account */
+    PyObject *keeper;
+    Text account;
+} Mandate;
+
 /* A plain order that has not traded touches only its record, so the rest takes no memory. */
 typedef struct {
     Record records[CHUNK];
     uint64_t cum_values[CHUNK]; /* valid if cum_qty is not 0 */
     Special specials[CHUNK];
     Links links[CHUNK][SETS];
+    const Mandate *mandates[CHUNK]; /* valid with OF_FURTHER_ACCOUNT */
 } Chunk;
 
 typedef struct __attribute__((packed)) {
@@ -88,9 +97,13 @@ typedef struct __attribute__((packed)) {
 } OpenOrder;
 
 typedef struct {
-    PyObject *object;     /* the Session; NULL after `remove_session` */
-    PyObject *keepers[2]; /* of the two texts */
-    Text name, account;
+    PyObject *object; /* the Session; NULL after `remove_session` */
+    PyObject *keeper;
+    Text name;
+    Mandate own;
+    Mandate **further;
+    size_t further_room;
+    Names accounts; /* their targets are places in `further` */
     Names names;
     OpenOrder *open; /* by rising order_id */
     size_t open_used, open_room, open_count;
@@ -172,6 +185,46 @@ static inline const Special *special_at(const Store *store, uint32_t slot)
 static inline Links *links_at(const Store *store, uint32_t slot, int set)
 {
     return &store->chunks[slot >> CHUNK_BITS]->links[slot & (CHUNK - 1)][set];
+}
+
+/* The mandate of a compact order. */
+static inline const Mandate *mandate_at(const Store *store, uint32_t slot)
+{
+    const Record *order = record_at(store, slot);
+    return order->flags & OF_FURTHER_ACCOUNT
+               ? store->chunks[slot >> CHUNK_BITS]->mandates[slot & (CHUNK - 1)]
+               : &store->sessions[order->session]->own;
+}
+
+/* The record has its session already. */
+static inline void set_mandate(Store *store, uint32_t slot, const Mandate *mandate)
+{
+    Record *order = record_at(store, slot);
+    if (mandate != &store->sessions[order->session]->own) {
+        order->flags |= OF_FURTHER_ACCOUNT;
+        store->chunks[slot >> CHUNK_BITS]->mandates[slot & (CHUNK - 1)] = mandate;
+    }
+}
+
+/* The mandate of a session for an account ("": its own); NULL if it never had one. */
+static inline const Mandate *mandate_named(const SessionOrders *session, Text account)
+{
+    if (account.size == 0 || texts_equal(account, session->own.account))
+        return &session->own;
+    uint32_t entry = names_find(&session->accounts, account, name_hash(account));
+    return entry == NO_ENTRY ? NULL : session->further[*target_of(&session->accounts, entry)];
+}
+
+/* The Account of a mandate, and its SessionGuard or NULL. Both are borrowed. */
+static inline PyObject *account_of(const Mandate *mandate)
+{
+    return FIELD(mandate->object, Mandate, account);
+}
+
+static inline PyObject *guard_of(const Mandate *mandate)
+{
+    PyObject *guard = FIELD(mandate->object, Mandate, guard);
+    return guard == Py_None ? NULL : guard;
 }
 
 /* The two numbers of a compact order. */
@@ -287,6 +340,9 @@ uint32_t find_slot(const Store *store, PyObject *order);
 
 /* The same, with a new record if it has none. The caller gives that a place at once. */
 uint32_t slot_for(Store *store, PyObject *order);
+
+/* The mandate for the account of an Order; NULL if the session has none. */
+const Mandate *mandate_of_order(const SessionOrders *session, PyObject *order);
 
 /* Let go of the Order of a record. */
 void drop_materialized(Store *store, uint32_t slot);

@@ -91,13 +91,21 @@ static bool is_instance(PyObject *object, PyTypeObject *class)
     return !PyErr_Occurred();
 }
 
+/* The Session keeps the object alive. */
+static bool read_mandate(PyObject *object, Mandate *mandate)
+{
+    mandate->object = object;
+    return is_instance(object, layout.Mandate) &&
+           copy_text(FIELD(account_of(mandate), Account, account), &mandate->account,
+                     &mandate->keeper);
+}
+
 static PyObject *add_session(Store *store, PyObject *object)
 {
     SessionOrders session = {0};
     if (!is_instance(object, layout.Session) ||
-        !copy_text(FIELD(object, Session, name), &session.name, &session.keepers[0]) ||
-        !copy_text(FIELD(FIELD(object, Session, account), Account, account), &session.account,
-                   &session.keepers[1]))
+        !copy_text(FIELD(object, Session, name), &session.name, &session.keeper) ||
+        !read_mandate(object, &session.own))
         return NULL;
     Names *known = &store->session_names;
     uint32_t entry = names_find(known, session.name, name_hash(session.name));
@@ -110,6 +118,21 @@ static PyObject *add_session(Store *store, PyObject *object)
     return entry == NO_ENTRY ? enlist(known, session.name) : new_unsigned(number);
 }
 
+OF_SESSION(add_mandate, 1)
+{
+    Mandate mandate = {0};
+    if (!read_mandate(args[0], &mandate))
+        return NULL;
+    if (mandate_named(session, mandate.account)) {
+        Py_DECREF(mandate.keeper);
+        return BROKEN("session %u has this account already", number);
+    }
+    size_t place = session->accounts.count;
+    RESERVE(session->further, session->further_room, place + 1);
+    session->further[place] = memcpy(allocated(malloc(sizeof mandate)), &mandate, sizeof mandate);
+    return enlist(&session->accounts, mandate.account);
+}
+
 /* Stands for all removed sessions, whose names keep their numbers. */
 static SessionOrders removed_session;
 
@@ -118,8 +141,14 @@ static void free_session(SessionOrders *session)
     if (session == &removed_session)
         return;
     Py_DECREF(session->object);
-    Py_DECREF(session->keepers[0]);
-    Py_DECREF(session->keepers[1]);
+    Py_DECREF(session->keeper);
+    Py_DECREF(session->own.keeper);
+    for (size_t i = 0; i < session->accounts.count; i++) {
+        Py_DECREF(session->further[i]->keeper);
+        free(session->further[i]);
+    }
+    free(session->further);
+    names_free(&session->accounts);
     names_free(&session->names);
     free(session->open);
     free(session->closed);
@@ -337,6 +366,22 @@ static bool fits_choice(const Store *store, const Record *record, PyObject *symb
     return texts_equal(store->books[record->book]->symbol, text);
 }
 
+/* The name of an order's account, borrowed. */
+static PyObject *account_name_at(const Store *store, uint32_t slot)
+{
+    const Record *record = record_at(store, slot);
+    return record->flags & MATERIALIZED
+               ? FIELD(materialized_order(store, record), Order, account)
+               : FIELD(account_of(mandate_at(store, slot)), Account, account);
+}
+
+/* `account` is a str, and "" selects all. */
+static bool fits_account(const Store *store, uint32_t slot, PyObject *account)
+{
+    return PyUnicode_GET_LENGTH(account) == 0 ||
+           PyUnicode_Compare(account_name_at(store, slot), account) == 0;
+}
+
 OF_SESSION(open_ids, 4)
 {
     uint64_t after, most, side;
@@ -359,14 +404,14 @@ OF_SESSION(open_ids, 4)
 }
 
 /* Session.look_through */
-OF_SESSION(open_window, 5)
+OF_SESSION(open_window, 6)
 {
     uint64_t after, through, most, side;
     Text symbol;
     PyObject *keeper;
     if (!as_number(args[0], UINT64_MAX, &after) || !as_number(args[1], UINT64_MAX, &through) ||
         !as_number(args[2], UINT64_MAX, &most) || !as_number(args[4], SELL + 1, &side) ||
-        !text_of_str(args[3], &symbol, &keeper))
+        !is_instance(args[5], &PyUnicode_Type) || !text_of_str(args[3], &symbol, &keeper))
         return NULL;
     PyObject *found = allocated(PyList_New(0));
     unsigned long long visited = 0, last = 0;
@@ -377,7 +422,8 @@ OF_SESSION(open_window, 5)
             continue;
         visited++;
         last = entry.order_id;
-        if (fits_choice(store, record_at(store, entry.slot), args[3], symbol, side))
+        if (fits_choice(store, record_at(store, entry.slot), args[3], symbol, side) &&
+            fits_account(store, entry.slot, args[5]))
             give_to_list(found, new_unsigned(entry.order_id));
     }
     Py_XDECREF(keeper);
@@ -385,19 +431,20 @@ OF_SESSION(open_window, 5)
 }
 
 /* Session.count_orders */
-OF_SESSION(count_open, 4)
+OF_SESSION(count_open, 5)
 {
     uint64_t after, through, side, count = 0;
     Text symbol;
     PyObject *keeper;
     if (!as_number(args[0], UINT64_MAX, &after) || !as_number(args[1], UINT64_MAX, &through) ||
-        !as_number(args[3], SELL + 1, &side) || !text_of_str(args[2], &symbol, &keeper))
+        !as_number(args[3], SELL + 1, &side) || !is_instance(args[4], &PyUnicode_Type) ||
+        !text_of_str(args[2], &symbol, &keeper))
         return NULL;
     bool takes_all = side == 0 && symbol.size == 0;
     size_t end = open_place_of(session, through + 1);
     for (size_t i = open_place_of(session, after + 1); i < end; i++) {
         uint32_t slot = session->open[i].slot;
-        count += slot != NO_SLOT &&
+        count += slot != NO_SLOT && fits_account(store, slot, args[4]) &&
                  (takes_all || fits_choice(store, record_at(store, slot), args[2], symbol, side));
     }
     Py_XDECREF(keeper);
@@ -642,17 +689,18 @@ static void count_in_group(PyObject *sizes, bool is_buy, PyObject *group, size_t
     Py_DECREF(size);
 }
 
-/* Compact orders of one session and self-trade group. */
+/* Compact orders of one mandate and self-trade group. */
 typedef struct {
-    uint32_t session, group;
+    const Mandate *mandate;
+    uint32_t group;
     size_t count;
 } Tally;
 
-static void count_tally(const Store *store, PyObject *sizes, bool is_buy, const Tally *tally)
+static void count_tally(PyObject *sizes, bool is_buy, const Tally *tally)
 {
     if (tally->count == 0)
         return;
-    PyObject *account = FIELD(store->sessions[tally->session]->object, Session, account);
+    PyObject *account = account_of(tally->mandate);
     PyObject *group = Py_BuildValue("OI", FIELD(account, Account, firm), tally->group);
     count_in_group(sizes, is_buy, allocated(group), tally->count);
 }
@@ -678,15 +726,16 @@ OF_POOL(group_sizes, 0)
             uint32_t group = special_at(store, slot)->terms.self_trade_group;
             if (group == 0)
                 continue;
+            const Mandate *mandate = mandate_at(store, slot);
             Tally *tally = &tallies[(record->session + 37 * group) % TALLIES];
-            if (tally->session != record->session || tally->group != group) {
-                count_tally(store, sizes, is_buy, tally);
-                *tally = (Tally){record->session, group, 0};
+            if (tally->mandate != mandate || tally->group != group) {
+                count_tally(sizes, is_buy, tally);
+                *tally = (Tally){mandate, group, 0};
             }
             tally->count++;
         }
         for (size_t i = 0; i < TALLIES; i++)
-            count_tally(store, sizes, is_buy, &tallies[i]);
+            count_tally(sizes, is_buy, &tallies[i]);
     }
     return sizes;
 }
@@ -780,13 +829,7 @@ OF_SET(member_count_of, 1)
 {
     size_t count = 0;
     for (uint32_t slot = set->first; slot; slot = links_at(store, slot, number % 2)->after) {
-        const Record *record = record_at(store, slot);
-        PyObject *account =
-            record->flags & MATERIALIZED
-                ? FIELD(materialized_order(store, record), Order, account)
-                : FIELD(FIELD(store->sessions[record->session]->object, Session, account), Account,
-                        account);
-        int is_equal = PyObject_RichCompareBool(account, args[0], Py_EQ);
+        int is_equal = PyObject_RichCompareBool(account_name_at(store, slot), args[0], Py_EQ);
         if (is_equal < 0)
             return NULL;
         count += (size_t)is_equal;
@@ -992,7 +1035,7 @@ PyTypeObject StoreType = {
         FAST(target_bytes), FAST(names_part), FAST(last_names), FAST(load_names_part),
         FAST(next_day),
         FAST(open_order), FAST(set_open), FAST(pop_open), FAST(open_count), FAST(open_ids),
-        FAST(open_window), FAST(count_open),
+        FAST(open_window), FAST(count_open), FAST(add_mandate),
         FAST(append_closed), FAST(closed_order), FAST(find_closed), FAST(pop_closed),
         FAST(closed_count),
         FAST(rest), FAST(take_out), FAST(lower), FAST(rests), FAST(resting_count), FAST(best_price),

@@ -44,16 +44,13 @@ static void read_memo(Reader *reader, Command *command)
 /* These are in oms.sources and oms.state.order_state. */
 enum { AUTO_ROUTED_MARK = 'R', AUTO_ROUTED_GROUP = 65535 };
 
-/* `more` is the number of optional fields: the terms, the order_id and the memo, as far as the
- * command has them. */
+/* `more` is the number of optional fields: the terms, the order_id, the memo and the account, as
+ * far as the command has them. */
 static void read_named(const Store *store, Reader *reader, Command *command, size_t more)
 {
     command->number = read_unsigned(reader);
-    if (command->kind == ENTER_ORDER) {
-        Text account = command->account = read_str(reader);
-        if (account.size > 0 && !texts_equal(account, store->sessions[command->session]->account))
-            fail(reader);
-    }
+    if (command->kind == ENTER_ORDER)
+        command->account = read_str(reader);
     command->name = read_str(reader);
     if (!is_ascii(command->name))
         fail(reader);
@@ -79,6 +76,8 @@ static void read_named(const Store *store, Reader *reader, Command *command, siz
         if (command->kind == ENTER_ORDER && memo.size > 0 && memo.at[0] == AUTO_ROUTED_MARK)
             command->group_id = AUTO_ROUTED_GROUP;
     }
+    if (more > 1)
+        command->account = read_str(reader);
 }
 
 bool agrees_with_order_id(const Command *command, uint64_t order_id)
@@ -124,8 +123,8 @@ static bool read_fields(const Store *store, Reader *reader, Command *command)
         uint8_t fixed, optional;
     } fields_of[] = {
         [ENTER_ORDER] = {11, 2},
-        [REPLACE_ORDER] = {11, 3},
-        [CANCEL_ORDER] = {7, 2},
+        [REPLACE_ORDER] = {11, 4},
+        [CANCEL_ORDER] = {7, 3},
         [ENTER_NUMBERED_ORDER] = {14, 1},
         [REPLACE_NUMBERED_ORDER] = {12, 1},
         [REDUCE_NUMBERED_ORDER] = {5, 0},
@@ -151,7 +150,8 @@ static bool read_fields(const Store *store, Reader *reader, Command *command)
         read_numbered(store, reader, command, more);
     else
         read_named(store, reader, command, more);
-    if (reader->failed || command->number > INT64_MAX)
+    command->mandate = mandate_named(store->sessions[command->session], command->account);
+    if (reader->failed || command->mandate == NULL || command->number > INT64_MAX)
         return false;
     const Names *names = &store->sessions[command->session]->names;
     if (kind != REDUCE_NUMBERED_ORDER)

@@ -18,7 +18,8 @@ typedef struct {
     uint64_t number, channel, days_before;
     uint64_t side, order_type, time_in_force, quantity, price, group_id;
     Text name, original, memo; /* `name` is new, `original` names an order; either may be empty */
-    Text account;              /* as a named order states it, or empty */
+    Text account;              /* as a named request states it, or empty */
+    const Mandate *mandate;    /* for that account; without one, the session's own */
     Text order_id;             /* by which a named request may name its order, too */
     bool has_terms;
     TermsChange terms;

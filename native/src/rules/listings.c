@@ -77,11 +77,11 @@ bool passes_reduce_checks(const Book *book, uint32_t quantity)
            is_on_grid(quantity, NUMBER(book->object, Listing, lot_size)) && fits;
 }
 
-bool passes_checks(const SessionOrders *session, const Book *book, uint64_t side,
+bool passes_checks(const Mandate *mandate, const Book *book, uint64_t side,
                    uint64_t order_type, uint64_t quantity, uint64_t price, Checked *checked)
 {
     bool fits = true;
-    PyObject *listing = book->object, *account = FIELD(session->object, Session, account);
+    PyObject *listing = book->object, *account = account_of(mandate);
     if ((side != BUY && side != SELL && side != SELL_SHORT && side != SELL_SHORT_EXEMPT) ||
         order_type != (price ? LIMIT : MARKET) || quantity == 0 || quantity > UINT32_MAX)
         return false;

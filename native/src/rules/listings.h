@@ -70,7 +70,7 @@ bool may_be_passed(const Market *market, bool is_buy);
 
 /* Whether a limit or a market order passes oms.trading.risk.CHECKS, apart from its time in force,
  * and no restriction of short sales bars it. */
-bool passes_checks(const SessionOrders *session, const Book *book, uint64_t side,
+bool passes_checks(const Mandate *mandate, const Book *book, uint64_t side,
                    uint64_t order_type, uint64_t quantity, uint64_t price, Checked *checked);
 
 /* The same for REDUCE_CHECKS. */

@@ -38,9 +38,10 @@ static void advance(const Store *store, const Arrival *arrival, Queue *queue)
     choose(store, arrival, queue);
 }
 
+/* All accounts of a session whose orders can trade belong to the firm of its own. */
 static PyObject *firm_of(const Store *store, uint32_t session)
 {
-    return FIELD(FIELD(store->sessions[session]->object, Session, account), Account, firm);
+    return FIELD(account_of(&store->sessions[session]->own), Account, firm);
 }
 
 bool is_of_own_group(const Store *store, uint32_t session, const Terms *terms, uint32_t resting)

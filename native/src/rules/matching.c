@@ -12,7 +12,7 @@ Party party_of(const Store *store, uint32_t slot)
     Record *order = record_at(store, slot);
     PyObject *position = NULL;
     if (order->flags & COUNTED)
-        position = position_of(FIELD(store->sessions[order->session]->object, Session, guard),
+        position = position_of(guard_of(mandate_at(store, slot)),
                                FIELD(store->books[order->book]->object, Listing, symbol));
     return (Party){slot, order, position, held_price_of(store, slot), true, limit_at(store, slot)};
 }

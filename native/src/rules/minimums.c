@@ -80,7 +80,7 @@ PyObject *group_of(const Store *store, uint32_t slot)
     int number = special_at(store, slot)->terms.self_trade_group;
     if (number == 0)
         Py_RETURN_NONE;
-    PyObject *account = FIELD(store->sessions[record->session]->object, Session, account);
+    PyObject *account = account_of(mandate_at(store, slot));
     return allocated(Py_BuildValue("Oi", FIELD(account, Account, firm), number));
 }
 

@@ -57,24 +57,18 @@ static uint32_t use_up(SessionOrders *session, const Command *command)
     return names_add(&session->names, command->name, command->name_hash);
 }
 
-static PyObject *guard_of(const SessionOrders *session)
-{
-    PyObject *guard = FIELD(session->object, Session, guard);
-    return guard == Py_None ? NULL : guard;
-}
-
 /* Whether refusal_of_session has no objection to orders in this instrument. */
-static bool takes_orders(const SessionOrders *session, const Book *book)
+static bool takes_orders(const SessionOrders *session, const Mandate *mandate, const Book *book)
 {
-    PyObject *object = session->object;
-    if (IS_TRUE(object, Session, takes_orders))
+    PyObject *object = session->object, *statuses = FIELD(mandate->object, Mandate, statuses);
+    if (IS_TRUE(object, Session, takes_orders) && PyTuple_GET_SIZE(statuses) == 0)
         return true;
     if (!IS_TRUE(object, Session, order_entry_enabled) ||
         IS_TRUE(object, Session, is_short_of_disk) ||
         (FIELD(object, Session, cancel_on_disconnect) != Py_False &&
          !IS_TRUE(object, Session, is_open)))
         return false;
-    PyObject *statuses = FIELD(object, Session, statuses), *all = allocated(new_str(NO_TEXT));
+    PyObject *all = allocated(new_str(NO_TEXT));
     bool applies = false;
     for (Py_ssize_t i = 0; i < PyTuple_GET_SIZE(statuses); i++) {
         PyObject *by_symbol = PyTuple_GET_ITEM(statuses, i);
@@ -185,6 +179,7 @@ static uint32_t accept_order(Run *run, const Command *command)
     if (command->has_terms)
         set_terms(store, slot, &command->terms.values);
     set_target(store, command->session, use_up(store->sessions[command->session], command), slot);
+    set_mandate(store, slot, command->mandate);
     report_accepted(run->events, store, slot, command->name, memo_of(command));
     return slot;
 }
@@ -200,9 +195,9 @@ static Outcome enter(Run *run, const Command *command)
     Checked checked;
     if (!read_market(book, &run->market) || command->group_id > UINT16_MAX ||
         !(may_rest(time_in_force) || time_in_force == IOC || time_in_force == FOK) ||
-        !takes_orders(session, book) ||
-        !passes_checks(session, book, command->side, command->order_type, command->quantity,
-                       command->price, &checked) ||
+        !takes_orders(session, command->mandate, book) ||
+        !passes_checks(command->mandate, book, command->side, command->order_type,
+                       command->quantity, command->price, &checked) ||
         !is_within_away_prices(&run->market, command->side == BUY, checked.limit) ||
         (command->has_terms && !terms_pass(terms, command->price && may_rest(time_in_force),
                                            command->quantity, checked.lot_size)) ||
@@ -223,7 +218,7 @@ static Outcome enter(Run *run, const Command *command)
         return DONE;
     }
     /* A numbered order that would take is accepted and canceled, and its account never sees it. */
-    PyObject *guard = meeting == WOULD_TAKE ? NULL : guard_of(session);
+    PyObject *guard = meeting == WOULD_TAKE ? NULL : guard_of(command->mandate);
     PyObject *symbol = FIELD(book->object, Listing, symbol);
     PyObject *position = guard ? position_of(guard, symbol) : NULL;
     int side = (int)command->side;
@@ -364,13 +359,14 @@ static Outcome replace(Run *run, const Command *command, uint32_t slot)
     Store *store = run->store;
     SessionOrders *session = store->sessions[command->session];
     const Record *order = record_at(store, slot);
+    const Mandate *mandate = mandate_at(store, slot);
     const Book *book = run->market.book;
     bool keeps_time = command->time_in_force == order->time_in_force ||
                       (command->time_in_force == SAME_TIME_IN_FORCE && !command->is_numbered);
     if (command->order_type != LIMIT || order->order_type != LIMIT || !keeps_time ||
         command->quantity <= order->cum_qty ||
         (command->has_terms && command->terms.side && command->terms.side != order->side) ||
-        !takes_orders(session, book))
+        !takes_orders(session, mandate, book))
         return LEFT_TO_PYTHON;
     const Terms terms = terms_after(command, &special_at(store, slot)->terms);
     bool keeps_terms = terms_equal(&terms, &special_at(store, slot)->terms);
@@ -381,7 +377,7 @@ static Outcome replace(Run *run, const Command *command, uint32_t slot)
     bool has_terms = order->flags & WITH_TERMS || !keeps_terms;
     uint32_t leaves_qty = (uint32_t)command->quantity - order->cum_qty;
     Checked checked;
-    if (!passes_checks(session, book, order->side, LIMIT, command->quantity, command->price,
+    if (!passes_checks(mandate, book, order->side, LIMIT, command->quantity, command->price,
                        &checked) ||
         !is_within_away_prices(&run->market, order->side == BUY, checked.limit) ||
         cum_value_at(store, slot) + (wide)leaves_qty * checked.highest_price > checked.most_value ||
@@ -393,12 +389,12 @@ static Outcome replace(Run *run, const Command *command, uint32_t slot)
         return LEFT_TO_PYTHON;
     if (meeting == WOULD_TAKE && !command->is_numbered) {
         use_up(session, command);
-        report_change_refused(run->events, store, command, order, order->status,
+        report_change_refused(run->events, store, command, slot, order->status,
                               POST_ONLY_WOULD_TRADE, command->price);
         return DONE;
     }
     Party party = party_of(store, slot);
-    PyObject *guard = meeting == WOULD_TAKE ? NULL : guard_of(session);
+    PyObject *guard = meeting == WOULD_TAKE ? NULL : guard_of(mandate);
     int64_t held_qty = leaves_of(order);
     int64_t more_shares = leaves_qty - held_qty;
     int64_t more_value = leaves_qty * (int64_t)checked.held_price - held_qty * order->price;
@@ -423,7 +419,8 @@ static Outcome refuse_as_too_late(Run *run, const Command *command, uint32_t tar
     const Record *order = target >= FIRST_SLOT ? record_at(run->store, target) : NULL;
     uint32_t status = order ? order->status : target;
     use_up(run->store->sessions[command->session], command);
-    report_change_refused(run->events, run->store, command, order, status, TOO_LATE, status);
+    report_change_refused(run->events, run->store, command, order ? target : NO_SLOT, status,
+                          TOO_LATE, status);
     return DONE;
 }
 
@@ -447,6 +444,7 @@ static Outcome change(Run *run, const Command *command)
     const Record *order = record_at(store, slot);
     if (!read_market(store->books[order->book], &run->market) ||
         !agrees_with_order_id(command, order_id_of(store, order)) ||
+        (command->account.size > 0 && command->mandate != mandate_at(store, slot)) ||
         (!command->is_numbered && (command->book != order->book || command->side != order->side)))
         return LEFT_TO_PYTHON;
     if (command->kind == CANCEL_ORDER) {

@@ -60,6 +60,7 @@ static void prefetch_price(const Store *store, const Command *command, int step,
 typedef struct {
     const Book *book;
     bool is_buy;
+    const Mandate *mandate;
     PyObject *position;
 } Subject;
 
@@ -69,11 +70,13 @@ static Subject subject_of(const Store *store, const Command *command, uint32_t s
     if (command->kind == FOR_PYTHON)
         return (Subject){0};
     if (!has_original(command))
-        return (Subject){store->books[command->book], command->side == BUY, NULL};
+        return (Subject){store->books[command->book], command->side == BUY, command->mandate,
+                         NULL};
     const Record *order = slot >= FIRST_SLOT ? record_at(store, slot) : NULL;
     if (order == NULL || !(order->flags & BOOKED))
         return (Subject){0};
-    return (Subject){store->books[order->book], order->flags & BOOKED_AS_BID, NULL};
+    return (Subject){store->books[order->book], order->flags & BOOKED_AS_BID,
+                     mandate_at(store, slot), NULL};
 }
 
 /* What `read_market` and `settle_special` read in an instrument that is not plain. */
@@ -110,7 +113,7 @@ static void prefetch_special(PyObject *listing, int step)
 
 /* The listing, then its numbers and the position, then the numbers of that. Each Python integer is
  * an object in a cache line of its own. */
-static void prefetch_subject(const SessionOrders *session, int step, Subject *subject)
+static void prefetch_subject(int step, Subject *subject)
 {
     PyObject *listing = subject->book->object, *position = subject->position;
     if ((step == 1 || step == 2) && !IS_TRUE(listing, Listing, is_plain))
@@ -126,8 +129,8 @@ static void prefetch_subject(const SessionOrders *session, int step, Subject *su
         prefetch(FIELD(listing, Listing, max_quantity));
         prefetch(FIELD(listing, Listing, symbol));
     } else if (step == 2) {
-        PyObject *guard = FIELD(session->object, Session, guard);
-        position = guard == Py_None ? NULL : position_of(guard, FIELD(listing, Listing, symbol));
+        PyObject *guard = guard_of(subject->mandate);
+        position = guard ? position_of(guard, FIELD(listing, Listing, symbol)) : NULL;
         if ((subject->position = position) != NULL) {
             for (Py_ssize_t at = 0; at < layout.Position->tp_basicsize + 56; at += 64)
                 prefetch((const char *)position + at);
@@ -160,7 +163,7 @@ void prefetch_for(const Store *store, const Command *commands, size_t count)
             if (step == 0)
                 subjects[i] = subject_of(store, &commands[i], found[i]);
             if (subjects[i].book)
-                prefetch_subject(store->sessions[commands[i].session], step, &subjects[i]);
+                prefetch_subject(step, &subjects[i]);
         }
     }
 }

@@ -12,15 +12,15 @@ static inline uint8_t *begin_order_event(Events *events, const Store *store, int
     const Record *order = record_at(store, slot);
     const SessionOrders *session = store->sessions[order->session];
     Text symbol = store->books[order->book]->symbol;
-    size_t texts =
-        session->name.size + name.size + session->account.size + symbol.size + more_bytes;
+    Text account = mandate_at(store, slot)->account;
+    size_t texts = session->name.size + name.size + account.size + symbol.size + more_bytes;
     uint8_t *at = begin_event(events, (1 + ORDER_FIELDS + more) * LONGEST_HEAD + texts);
     at = write_array(at, ORDER_FIELDS + more);
     at = write_unsigned(at, (uint64_t)kind);
     at = write_str(at, session->name);
     at = write_str(at, name);
     at = write_unsigned(at, order_id_of(store, order));
-    at = write_str(at, session->account);
+    at = write_str(at, account);
     at = write_str(at, symbol);
     at = write_unsigned(at, order->side);
     at = write_unsigned(at, order->order_type);
@@ -191,15 +191,16 @@ static inline void report_rejected(Events *events, const Store *store, const Com
     end_event(events, memo.size > 0 ? write_bin(at, memo) : at);
 }
 
-/* CancelRejected for a named request. `order` is NULL if only its final `status` is remembered. */
+/* CancelRejected for a named request. `slot` is NO_SLOT if only its final `status` is remembered. */
 static inline void report_change_refused(Events *events, const Store *store, const Command *command,
-                                         const Record *order, uint32_t status, int reason,
-                                         uint64_t found)
+                                         uint32_t slot, uint32_t status, int reason, uint64_t found)
 {
+    const Record *order = slot == NO_SLOT ? NULL : record_at(store, slot);
+    Text account = order ? mandate_at(store, slot)->account : NO_TEXT;
     const SessionOrders *session = store->sessions[command->session];
     Text symbol = store->books[order ? order->book : command->book]->symbol;
     size_t texts = session->name.size + command->name.size + command->original.size +
-                   session->account.size + symbol.size;
+                   account.size + symbol.size;
     Text memo = command->memo;
     uint8_t *at = begin_event(events, 14 * LONGEST_HEAD + texts + memo.size);
     at = write_unsigned(write_array(at, 12 + (memo.size > 0)), CANCEL_REJECTED);
@@ -207,7 +208,7 @@ static inline void report_change_refused(Events *events, const Store *store, con
     at = write_str(at, command->name);
     at = write_str(at, command->original);
     at = write_unsigned(at, order ? order_id_of(store, order) : 0);
-    at = write_str(at, order ? session->account : NO_TEXT);
+    at = write_str(at, account);
     at = write_str(at, symbol);
     at = write_unsigned(at, status);
     at = write_unsigned(at,

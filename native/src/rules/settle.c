@@ -98,7 +98,12 @@ bool peg_is_covered(const Store *store, const Peg *peg, int64_t price)
         return fits && margin_passes(position, false, held_at(false, shares, 0, 0),
                                      held_at(false, shares, 0, price));
     }
-    PyObject *account = FIELD(store->sessions[order->session]->object, Session, account);
+    const Mandate *mandate = peg->object
+                                 ? mandate_of_order(store->sessions[order->session], peg->object)
+                                 : mandate_at(store, peg->slot);
+    if (mandate == NULL)
+        return false;
+    PyObject *account = account_of(mandate);
     wide value =
         peg->object ? NUMBER(peg->object, Order, cum_value) : cum_value_at(store, peg->slot);
     return value + (wide)peg->leaves_qty * price <= NUMBER(account, Account, max_order_value) &&

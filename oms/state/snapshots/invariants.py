@@ -121,7 +121,9 @@ def _check_open_order(state: ExchangeState, order: Order, listing: Listing) -> N
     assert session.open_orders.get(order.order_id) is order, f"{what} is not open"
     assert session.names.target(order.cl_ord_id) is order, f"{what} has lost its name"
     assert order.symbol == listing.symbol, f"{what} is for {order.symbol}"
-    assert order.account == session.account.account, f"{what}: {order.account}"
+    assert order.account == session.mandate_for(order.account).account.account, (
+        f"{what}: {order.account}"
+    )
     is_on_grid = order.price % listing.tick_size == 0 or order.order_type == OrderType.PEGGED
     assert is_on_grid, f"{what} at {order.price}: grid"
     total = order.cum_qty + order.leaves_qty
@@ -197,6 +199,10 @@ def _check_session(state: ExchangeState, session: Session) -> None:
     assert session.is_short_of_disk is bool(state.short_disks.nodes), f"{session.name}: disks"
     takes_orders = takes_orders and not session.is_short_of_disk
     assert session.takes_orders is takes_orders, f"{session.name} takes orders: {takes_orders}"
+    for name, mandate in session.mandates.items():
+        assert mandate.account is state.accounts[name], f"{session.name} has an old {name}"
+        assert mandate.statuses == state.statuses_of(session, mandate), f"{session.name}: {name}"
+        assert mandate.has_ended != session.list_covers(mandate.account), f"{session.name}: {name}"
     is_ending = any(cancel.session == session.name for cancel in state.cancels.waiting)
     if session.is_locked and not is_ending:
         orders, is_canceling = session.open_orders.values(), state.routing.is_canceling

@@ -57,6 +57,7 @@ class Row(NamedTuple):
     group_id: Count
     held_above: int  # the price at which its position holds it, minus `price`
     special: tuple[Any, ...]  # Order.special_values
+    account: str = ""  # only if it is not the session's own
 
 
 class _OfLink(NamedTuple):
@@ -89,7 +90,7 @@ def indexes(names: Iterable[str]) -> dict[str, int]:
 
 def order_parts(state: ExchangeState, per_part: int) -> Iterator[Part]:
     """Yield the names and orders of all sessions and listings."""
-    row_of = partial(_row, indexes(state.sessions), indexes(state.listings))
+    row_of = partial(_row, state.sessions, indexes(state.listings))
 
     def pack_order(order: Order) -> bytes:
         return _encode(row_of(order))
@@ -107,11 +108,12 @@ def order_parts(state: ExchangeState, per_part: int) -> Iterator[Part]:
             yield from parts_of(place)
 
 
-def _row(sessions: dict[str, int], listings: dict[str, int], order: Order) -> tuple[Any, ...]:
+def _row(sessions: dict[str, Session], listings: dict[str, int], order: Order) -> tuple[Any, ...]:
     """The fields of a Row, as a plain tuple because that is faster."""
     is_held = order.position is not None and order.leaves_qty
-    return (
-        sessions[order.owner],
+    session = sessions[order.owner]
+    row = (
+        session.place,
         order.cl_ord_id.encode("utf-8", "surrogatepass"),
         order.order_id,
         order.order_reference_number - order.order_id,
@@ -129,6 +131,7 @@ def _row(sessions: dict[str, int], listings: dict[str, int], order: Order) -> tu
         order.held_price - order.price if is_held else 0,
         order.special_values(),
     )
+    return (*row, order.account) if order.account in session.mandates else row
 
 
 def put_in_place(listing: Listing, place: int, order: Order) -> None:
@@ -289,7 +292,8 @@ class OrderLoader:
         is_known = row.side in _SIDES and row.order_type in _TYPES and row.time_in_force in _TIMES
         assert is_known, f"order {order_id} is of an unknown kind"
         assert session.names.target(name) == AN_ORDER, f"order {order_id} has no name of its own"
-        account, symbol = session.account, self._listings[row.listing].symbol
+        mandate = session.mandates[row.account] if row.account else session
+        account, symbol = mandate.account, self._listings[row.listing].symbol
         more = list(row.special[_SPECIAL_FIELDS:])
         kind = SpecialOrder if row.special else Order
         if more and more[-1] is None:

@@ -93,7 +93,7 @@ from replicated_exchange.oms.state.reference_data import Account, Instrument
 from replicated_exchange.oms.state.repeats import Repeats
 from replicated_exchange.oms.state.restores import Restores
 from replicated_exchange.oms.state.routing import Routing
-from replicated_exchange.oms.state.sessions import Session
+from replicated_exchange.oms.state.sessions import Mandate, Session
 from replicated_exchange.oms.state.signups import Signups
 from replicated_exchange.oms.state.snapshots.corporate_action_rows import (
     action_rows,
@@ -378,7 +378,12 @@ def restore_without_orders(first_part: Part) -> ExchangeState:
     for name, account, *fields, last_numbers, _, _ in sessions:
         session = state.add_session(name, account)
         _SESSION.restore(session, fields[:5])
-        session.is_removed = any(fields[5:])
+        session.is_removed = any(fields[5:6])
+        accounts, mandates = fields[6:] or ((), ())
+        state.set_account_list(session, accounts)
+        for further, has_ended in mandates:
+            state.put_mandate(session, further, has_ended=has_ended)
+            state.note_status(session, further)
         session.last_numbers.update(last_numbers)
         session.decide_whether_it_takes_orders()
     return state
@@ -517,8 +522,11 @@ def _restore_listing_head(listing: Listing, values: Part) -> None:
 
 def _session_head(session: Session) -> tuple[Any, ...]:
     last_numbers = tuple(session.last_numbers.items())
-    removed = (True,) if session.is_removed else ()
-    return session.name, session.account.account, *_SESSION.of(session), *removed, last_numbers
+    later: tuple[Any, ...] = (True,) if session.is_removed else ()
+    if session.account_list or session.mandates:
+        mandates = tuple((name, each.has_ended) for name, each in session.mandates.items())
+        later = session.is_removed, tuple(session.account_list), mandates
+    return session.name, session.account.account, *_SESSION.of(session), *later, last_numbers
 
 
 def _protection(state: ExchangeState) -> tuple[Any, ...]:
@@ -636,7 +644,7 @@ def _risk(state: ExchangeState, rows: _Rows, held_count: int = 0) -> tuple[Any, 
     has rows of held prices, and restores its orders before the ledger."""
     of_ledger: tuple[Any, ...] = ()
     if state.ledger is not None:
-        guards = tuple(_GUARD.of(session.guard) for session in state.sessions.values())
+        guards = tuple(_GUARD.of(each.guard) for each in _mandates(state))
         of_ledger = (
             _ledger_values(state.ledger, state.rules),
             len(rows.positions),
@@ -644,6 +652,12 @@ def _risk(state: ExchangeState, rows: _Rows, held_count: int = 0) -> tuple[Any, 
             guards,
         )
     return state.statuses.rows(), state.proposals.values(), of_ledger
+
+
+def _mandates(state: ExchangeState) -> Iterator[Mandate]:
+    for session in state.sessions.values():
+        yield session
+        yield from session.mandates.values()
 
 
 def _restore_risk(
@@ -663,8 +677,9 @@ def _restore_risk(
     for account in state.ledger.accounts.values():
         account.count_result()
     held = dict(chain.from_iterable(take(parts, price_count)))
-    for session, (free_ns, last_order, *rest) in zip(state.sessions.values(), guards, strict=True):
-        _GUARD.restore(session.guard, (free_ns, tuple(last_order), *rest))
+    for mandate, (free_ns, last_order, *rest) in zip(_mandates(state), guards, strict=True):
+        _GUARD.restore(mandate.guard, (free_ns, tuple(last_order), *rest))
+    for session in state.sessions.values():
         for order in session.open_orders.values():
             state.tie_to_position(order, held.get(order.order_id, order.price))
 

@@ -19,7 +19,7 @@ from replicated_exchange.matching.types import (
 )
 from replicated_exchange.oms.compiled import shares_within, sweep_in_core, trades_plainly
 from replicated_exchange.oms.events import CancelReason, EventKind, Liquidity
-from replicated_exchange.oms.state.order_state import Order, terms_of
+from replicated_exchange.oms.state.order_state import Order, is_among, terms_of
 from replicated_exchange.oms.state.trading_state import TRADING
 from replicated_exchange.oms.state.work_progress import MatchProgress
 from replicated_exchange.oms.trading import (
@@ -293,4 +293,4 @@ def needed_qty(order: Order) -> int:
 def _barred_in(turn: MatchProgress) -> Callable[[Order], bool] | None:
     """Listing.is_leaving as at the start of a turn; None if no order was leaving."""
     leaving = turn.leaving
-    return (lambda order: order.order_id <= leaving.get(order.owner, 0)) if leaving else None
+    return (lambda order: is_among(order, leaving)) if leaving else None

@@ -151,6 +151,8 @@ def test_a_client_is_told_of_everything_but_what_the_gateway_or_another_protocol
         "STATEMENT_ENDED",
         "ACCOUNTS_DEFINED",
         "SESSIONS_DEFINED",
+        "MANDATES_STARTED",
+        "MANDATES_ENDED",
         "PAYOUTS_BLOCKED",
         "KYC_STATE_SET",
         "KYC_RULES_SET",
