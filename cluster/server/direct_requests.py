@@ -31,6 +31,8 @@ _END_OF_HEAD: Final = b"\r\n\r\n"
 _REQUEST_LINE: Final = re.compile(rb"([A-Z]+ /[\w/]*?)(?:/([0-9a-f-]+))? HTTP/1\.1\r\n")
 """Without a query or an escape. The second group is a number or a UUID at the end of the path."""
 _STATUS_LINES: Final = {int(each): f"HTTP/1.1 {each.value} {each.phrase}" for each in HTTPStatus}
+_NO_WRITER: Final[Any] = None
+_NO_TASK: Final[Any] = None
 _hdrs: Final = aiohttp.hdrs
 
 
@@ -230,8 +232,8 @@ class DirectRequests:
             or any(map(self._shared.hosts.refusal, headers.getall(_hdrs.HOST, ())))
         ):
             return None
-        self._parser, unused = parser, cast(Any, None)
-        request = web.Request(message, payload, inner, unused, unused, loop)
+        self._parser = parser
+        request = web.Request(message, payload, inner, _NO_WRITER, _NO_TASK, loop)
         handler, parts = route
         return _Head(handler, request, parts, body_at, size)
 

@@ -49,6 +49,8 @@ _HARMLESS: Final = re.compile(
 """Names, numbers, times and UUIDs. Tokens and the secrets of keys are longer."""
 _PARAMETERS: Final = ("account", "client_order_id", "code_id", "first", "symbol", "symbols")
 _SEGMENTS_MAX: Final = 8
+_PLAIN_PATH: Final = re.compile(rf"(/\w{{1,32}}){{1,{_SEGMENTS_MAX - 1}}}", re.ASCII)
+"""Such a path has no query, and all its segments are harmless."""
 _ROLES: Final = {int(role): role.name.lower() for role in UserRole}
 _BEFORE_THE_LIMIT: Final = (Code.NOT_AUTHENTICATED, Code.CUT_OFF)
 _UNREADABLE: Final = "UNKNOWN"
@@ -120,6 +122,11 @@ CODE: Final = web.ResponseKey[int]("code")
 """Of an answer that is a refusal."""
 LOGIN: Final = web.ResponseKey[Identity]("login")
 """Of an answer that logs somebody in."""
+
+
+def is_recorded(request: web.Request) -> bool:
+    """Whether the process that has got this request has an access log."""
+    return request[NOTE].log is not None
 
 
 def record_opening(request: web.Request, identity: Identity) -> None:
@@ -253,6 +260,8 @@ class AccessLog:
         if request.method == _UNREADABLE and not request.headers:
             return connected(request), "", "", ""
         address = self._proxy.client(request)
+        if _PLAIN_PATH.fullmatch(request.raw_path):
+            return address, _harmless(request.method), route, request.raw_path
         path = "/".join(map(_harmless, request.path.split("/")[:_SEGMENTS_MAX]))
         query = request.query if request.query_string else {}
         if known := [f"{name}={_harmless(query[name])}" for name in _PARAMETERS if name in query]:

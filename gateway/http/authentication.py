@@ -234,9 +234,11 @@ class Authentication:
         """The result of `identify` if the credentials of an open stream were shown again."""
         is_expired = identity.claims is not None and identity.claims.exp <= system.client_time()
         user = self._users.get(identity.user.name)
-        if user is None or is_expired or self.directory.distrust or not self.is_valid(identity):
+        if user is None or is_expired or self.directory.distrust:
             return None
-        return identity if user is identity.user else identity._replace(user=user)
+        if user is identity.user and not identity.key_end_s:  # each change makes a new User
+            return identity
+        return identity._replace(user=user) if self.is_valid(identity) else None
 
     def on_time(self) -> None:
         """To be called about ten times a second."""

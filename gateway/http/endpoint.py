@@ -96,7 +96,7 @@ DECLARED: Final = web.AppKey("access", dict[tuple[str, str], Access])
 """The access of each method and path of an application. A test fails for a route without one."""
 
 
-class Call(NamedTuple):
+class Call(msgspec.Struct, frozen=True):
     """A request, decoded. `body` and `query` have the types that the route declares, else None."""
 
     identity: Identity
@@ -147,12 +147,12 @@ class Route(NamedTuple):
         return is_alpaca is (version == "v2")
 
 
-class Answer(NamedTuple):
+class Answer(msgspec.Struct, gc=False):
     """A value with another status, or with headers."""
 
     value: Any
     status: int = 200
-    headers: dict[str, str] = {}
+    headers: dict[str, str] | None = None
 
 
 class Endpoints:
@@ -168,13 +168,13 @@ class Endpoints:
         has_seen: Callable[[str], bool] | None = None,
         how_to_log_in: str = "",
         observe_read_s: Callable[[float], None] = lambda took_s: None,
-        on_admission: Callable[[User], None] = lambda user: None,
+        on_admission: Callable[[str], None] = lambda account: None,
         log: AccessLog | None = None,
     ) -> None:
         """`last_seq()` is the number of the last event that the gateway has seen: each answer has
         it, so that a client can ask another gateway for at least as much. `how_to_log_in` is a
         sentence for requests without valid credentials; "": they need an API key. `observe_read_s`
-        gets the time of each GET for JSON, and `on_admission` is called when a user may go on.
+        gets the time of each GET for JSON, and `on_admission` the account of a user who may go on.
         `has_seen` judges a client's Exchange-Sequence where that is more than one number."""
         self._has_seen = has_seen or self._has_seen_event
         self._authentication = authentication
@@ -206,7 +206,7 @@ class Endpoints:
             decode = partial(form, route.body) if route.is_oauth else json_decoder(route.body)
         if route.is_signed:
             decode = bytes
-        counters, identify, log = self._counters, self._identify, self._log
+        counters, authentication, log = self._counters, self._authentication, self._log
         is_strict = route.method != "GET" and not route.is_oauth  # RFC 6749, 3.2
         is_read = route.method == "GET" and route.answer is not None and route.status != 101
 
@@ -218,7 +218,11 @@ class Endpoints:
             headers = {"Cache-Control": "no-store"}
             note = request[NOTE] = Note(log, route.path)
             try:
-                identity = self.admit(identify(request, note), route.access, headers)
+                note.identity = authentication.identify(request)
+                if note.identity is None:
+                    note.key_id = request.headers.get(KEY_HEADER, "")
+                    note.claimed = authentication.owner_of(note.key_id)
+                identity = self.admit(note.identity, route.access, headers)
                 if "Exchange-Sequence" in request.headers:
                     await self._wait_for_event(request.headers["Exchange-Sequence"])
                 if is_strict and (data is None or (data and decode is None)):
@@ -241,7 +245,8 @@ class Endpoints:
             headers["Exchange-Sequence"] = str(self._last_seq())
             status = route.status
             if isinstance(found, Answer):
-                headers |= found.headers
+                if found.headers:
+                    headers |= found.headers
                 found, status = found.value, found.status
             elif isinstance(found, web.StreamResponse):
                 if not found.prepared:
@@ -258,16 +263,8 @@ class Endpoints:
 
     def admit_again(self, identity: Identity, access: Access, headers: dict[str, str]) -> Identity:
         """`admit` for a message on an open WebSocket, whose credentials may have ended."""
-        ARRIVED_S.set(system.monotonic())
         self._counters.requests += 1
         return self.admit(self._authentication.renewed(identity), access, headers)
-
-    def _identify(self, request: web.Request, note: Note) -> Identity | None:
-        note.identity = identity = self._authentication.identify(request)
-        if identity is None:
-            note.key_id = request.headers.get(KEY_HEADER, "")
-            note.claimed = self._authentication.owner_of(note.key_id)
-        return identity
 
     def admit(self, identity: Identity | None, access: Access, headers: dict[str, str]) -> Identity:
         """Count a request of this sender, and add the rate limit to the `headers` of its answer.
@@ -286,11 +283,11 @@ class Endpoints:
                 raise ApiError(Code.LOGIN_PENDING)
             return NOBODY
         limit = self._limit_of(identity.user)
-        remaining, reset_s, wait_s = limit.take(identity.rate_key, system.client_time())
-        headers["X-RateLimit-Limit"] = str(limit.burst)
-        headers["X-RateLimit-Remaining"] = str(remaining)
-        headers["X-RateLimit-Reset"] = str(reset_s)
-        if wait_s:
+        allowance = limit.take(identity.rate_key, system.client_time())
+        headers["X-RateLimit-Limit"] = f"{limit.burst}"
+        headers["X-RateLimit-Remaining"] = f"{allowance.remaining}"
+        headers["X-RateLimit-Reset"] = f"{allowance.reset_s}"
+        if wait_s := allowance.wait_s:
             self._counters.refused += 1
             raise ApiError(
                 Code.TOO_MANY_REQUESTS,
@@ -303,7 +300,7 @@ class Endpoints:
             called = _CALLED.get(role, f"a {role.name.lower()}")
             detail = f"{identity.user.name} is {called}, and this request needs the role {access}"
             raise ApiError(Code.NOT_ALLOWED, detail)
-        self._on_admission(identity.user)
+        self._on_admission(identity.user.account)
         return identity
 
     async def _wait_for_event(self, text: str) -> None:

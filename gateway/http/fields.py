@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import lru_cache
 from typing import Annotated, Final, cast
 
 from msgspec import Meta, Raw
@@ -13,6 +14,8 @@ from replicated_exchange.oms.price import parse_price
 HIGHEST_QUANTITY: Final = 2**32 - 1
 _LONGEST: Final = 32
 _LONGEST_AMOUNT: Final = 12
+_LONGEST_QUOTED: Final = 2 * _LONGEST
+"""Longer texts are not remembered."""
 
 _NUMBER: Final = {
     "minimum": 0,
@@ -46,7 +49,7 @@ def price(name: str, value: Raw) -> int | None:
     """A price in 1/10,000, None if it is missing. Raises ApiError."""
     if value is MISSING or (text := bytes(value)) == b"null":
         return None
-    found = parse_price(_unquoted(text))
+    found = _known_price(text) if len(text) < _LONGEST_QUOTED else None
     if found is None:
         raise ApiError(
             Code.INVALID_FIELD,
@@ -93,17 +96,25 @@ def quantity(name: str, value: Raw) -> int | None:
     """A number of shares, None if it is missing; 5.0 is 5. Raises ApiError."""
     if value is MISSING or (text := bytes(value)) == b"null":
         return None
-    whole, _, decimals = _unquoted(text).partition(b".")
-    if not whole.isdigit() or len(whole) > _LONGEST or decimals.strip(b"0"):
-        raise _no_quantity(name)
-    found = int(whole)
-    if found > HIGHEST_QUANTITY:
-        raise _no_quantity(name)
+    found = (_known_quantity if len(text) < _LONGEST_QUOTED else _quantity_in)(text)
+    if found is None:
+        raise ApiError(Code.INVALID_FIELD, f"{name} must be a whole number of shares below 2^32")
     return found
 
 
-def _no_quantity(name: str) -> ApiError:
-    return ApiError(Code.INVALID_FIELD, f"{name} must be a whole number of shares below 2^32")
+def _quantity_in(text: bytes) -> int | None:
+    whole, _, decimals = _unquoted(text).partition(b".")
+    if not whole.isdigit() or len(whole) > _LONGEST or decimals.strip(b"0"):
+        return None
+    return int(whole) if int(whole) <= HIGHEST_QUANTITY else None
+
+
+_known_quantity: Final = lru_cache(maxsize=4_096)(_quantity_in)
+
+
+@lru_cache(maxsize=65_536)
+def _known_price(text: bytes) -> int | None:
+    return parse_price(_unquoted(text))
 
 
 def _unquoted(text: bytes) -> bytes:

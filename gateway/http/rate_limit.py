@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 from math import ceil
-from typing import Final, NamedTuple
+from typing import Final
+
+from msgspec import Struct
 
 _BUCKETS_MAX: Final = 100_000
 
 
-class Allowance(NamedTuple):
+class Allowance(Struct, gc=False):
     """The values of the rate headers. `reset_s` is when the whole burst is there again, in s
     since 1970; `wait_s` how long to wait before the next request, 0 when this one is allowed."""
 
@@ -30,14 +32,17 @@ class RateLimit:
 
     def take(self, key: str, now_s: float) -> Allowance:
         """Count one request at this time, in s since 1970."""
-        left, since_s = self._buckets.pop(key, (self._burst, now_s))
-        left = min(self._burst, left + max(0.0, now_s - since_s) * self._per_s)
+        buckets, burst = self._buckets, self._burst
+        left, since_s = buckets.pop(key, (burst, now_s))
+        if now_s > since_s:
+            left += (now_s - since_s) * self._per_s
+            left = left if left < burst else burst
         wait_s = 0
         if left >= 1:
             left -= 1
         else:
             wait_s = ceil((1 - left) / self._per_s)
-        self._buckets[key] = (left, now_s)
-        if len(self._buckets) > _BUCKETS_MAX:
-            del self._buckets[next(iter(self._buckets))]  # the one not used for longest
-        return Allowance(int(left), ceil(now_s + (self._burst - left) / self._per_s), wait_s)
+        buckets[key] = (left, now_s)
+        if len(buckets) > _BUCKETS_MAX:
+            del buckets[next(iter(buckets))]  # the one not used for longest
+        return Allowance(int(left), ceil(now_s + (burst - left) / self._per_s), wait_s)

@@ -113,12 +113,12 @@ class Request:
         "waiters",
     )
 
-    def __init__(self, command: Command, key: tuple[str, str], number: int) -> None:
+    def __init__(self, command: Command, key: tuple[str, str], number: int, sent_s: float) -> None:
         self.command = command
         self.key = key
         """Session and name."""
         self.number = number
-        self.sent_s = system.monotonic()
+        self.sent_s = sent_s
         self.arrived_s = 0.0
         """If not 0, the time from then to the answer goes into the metrics."""
         self.events: list[tuple[int, Event]] = []
@@ -159,6 +159,7 @@ class WebOrderEntry:
         """On a test exchange, it gets a client's command, its name, and a test for a copy. It may
         wait, raise ApiError, or return the `submit` for `send`."""
         self._loop = asyncio.get_running_loop()
+        self._clock_s = system.current().monotonic
         self.cluster.trace.after_reports = self._loop.call_soon  # behind the waiting handlers
         self._requests: dict[tuple[str, str], Request] = {}
         self._unanswered: deque[Request] = deque()
@@ -182,7 +183,7 @@ class WebOrderEntry:
     def is_current(self) -> bool:
         """False if the gateway has lost the leader, or the leader does not answer."""
         unanswered = self._unanswered
-        is_stuck = bool(unanswered) and system.monotonic() - unanswered[0].sent_s > DOUBT_S
+        is_stuck = bool(unanswered) and self._clock_s() - unanswered[0].sent_s > DOUBT_S
         return not (self._outage.is_long or is_stuck)
 
     # --- called by the process ---
@@ -239,9 +240,10 @@ class WebOrderEntry:
                 listener(changes)
         for request in released:
             self._complete(request)
-        for session in [each for each in self._in_log if each not in self._waiting]:
-            for request in self._in_log.pop(session):
-                self._note_answer(request)
+        if self._in_log:
+            for session in [each for each in self._in_log if each not in self._waiting]:
+                for request in self._in_log.pop(session):
+                    self._note_answer(request)
         unanswered = self._unanswered
         while unanswered and unanswered[0].number <= batch.answered:
             request = unanswered.popleft()
@@ -277,7 +279,7 @@ class WebOrderEntry:
     def _note_answer(self, request: Request) -> None:
         request.answered_ns = self.now_ns
         if request.arrived_s:  # without the wait of a delayed order, which is intended
-            self.observe_latency_s(system.monotonic() - request.arrived_s)
+            self.observe_latency_s(self._clock_s() - request.arrived_s)
         if self._delayed and request.changes and request.changes[-1].order.key in self._delayed:
             self._delayed[request.changes[-1].order.key].append(request)
         elif not request.last_kind:
@@ -288,7 +290,7 @@ class WebOrderEntry:
         self._outage.tick(self.cluster.state)
         if self._outage.expires_orders:
             self.cluster.change_pending(expire_stale)
-        waits, since_s = self._waits, system.monotonic() - PATIENCE_S
+        waits, since_s = self._waits, self._clock_s() - PATIENCE_S
         while waits and (waits[0][1].done() or waits[0][0] <= since_s):
             _, waiter = waits.popleft()
             if not waiter.done():
@@ -337,7 +339,7 @@ class WebOrderEntry:
             number = self.cluster.submit(command) if submit is None else submit(command)
         except (QueueFull, ClientRefused) as error:
             raise NotSent from error
-        request = self._requests[key] = Request(command, key, number)
+        request = self._requests[key] = Request(command, key, number, self._clock_s())
         self._unanswered.append(request)
         if number >= self.cluster.trace.next_number:
             age_s = request.sent_s - ARRIVED_S.get(request.sent_s)
@@ -350,7 +352,7 @@ class WebOrderEntry:
         waiter: asyncio.Future[bool] = self._loop.create_future()
         request.waiters.append(waiter)
         if not is_patient:
-            self._waits.append((system.monotonic(), waiter))
+            self._waits.append((self._clock_s(), waiter))
         return waiter
 
     async def ask(

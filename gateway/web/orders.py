@@ -255,8 +255,9 @@ class Orders:
         return order if order is not None and order.account == account else None
 
     def forget_closed(self, last_seq: int) -> None:
-        """Forget the closed orders whose last event is at or before this one."""
-        if self._closed:
+        """Forget the closed orders whose last event is at or before this one, once the one that
+        has closed first is among them."""
+        if self._closed and next(iter(self._closed.values())).seq <= last_seq:
             self._closed = {key: each for key, each in self._closed.items() if each.seq > last_seq}
 
     def apply(self, seq: int, time_ns: int, event: Event) -> Change | None:

@@ -278,7 +278,7 @@ class WebSite:
             lookup.position,
             has_seen=self._has_seen,
             observe_read_s=metrics.timer("read", "From a GET request for JSON to its answer"),
-            on_admission=lambda user: self._use(user.account),
+            on_admission=self._use,
             log=self.access_log,
         )
         self._sources = OrderSources(settings.gateway_id, self._authentication.proxy)

@@ -14,6 +14,8 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Any, Final, NamedTuple, TypeAlias
 
+from msgspec import Struct, structs
+
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.gateway.http.endpoint import ARRIVED_S
 from replicated_exchange.gateway.http.errors import ApiError, Code
@@ -71,6 +73,8 @@ from replicated_exchange.oms.state.users import web_session
 from replicated_exchange.oms.terms import KEPT, NO_TERMS, Instruction, Terms, as_terms
 
 _ENTER_ORDER: Final = int(CommandKind.ENTER_ORDER)
+_CANCEL_BY_ID: Final = int(CommandKind.CANCEL_ORDER_BY_ID)
+_CANCEL_ORDERS: Final = int(CommandKind.CANCEL_ORDERS)
 _NOT_OPEN: Final = (RejectReason.UNKNOWN_ORDER, RejectReason.TOO_LATE)
 _REFUSALS: Final = (REJECTED, int(EventKind.CANCEL_REJECTED), int(EventKind.ORDERS_CANCELED))
 _RETURNED: Final = int(EventKind.ORDER_STATUS_REPORTED)
@@ -130,7 +134,7 @@ class OrderChange(NamedTuple):
     """The unit in which the client means `trail_amount`; None: that of the order."""
 
 
-class Entered(NamedTuple):
+class Entered(Struct, frozen=True, gc=False):
     """An order as it is now. `accepted` is the same before its fills, unless `is_new` is False:
     then a copy of the request has entered it. `legs` are the other orders of a new list, as they
     were accepted."""
@@ -189,7 +193,9 @@ class Trading:
             memo = with_notional(memo, wanted.notional)
             command = EnterNotionalOrder(*head, wanted.notional, wanted.price, terms, memo, 0)
         is_same = partial(_is_same_order, wanted)
-        if old := await self._entered_since(account, own, wanted.first_sent_ns, is_same):
+        if wanted.first_sent_ns is not None and (
+            old := await self._entered_since(account, own, wanted.first_sent_ns, is_same)
+        ):
             return old
         request = await self._send(command, own, is_same if name else None)
         return self._entered(account, request) or await self._entered_before(
@@ -229,7 +235,7 @@ class Trading:
         entered = self._entered(account, request) or await self._entered_before(
             account, name, request, is_same
         )
-        return entered._replace(legs=tuple(accepted))
+        return structs.replace(entered, legs=tuple(accepted))
 
     async def close_position(
         self,
@@ -380,8 +386,8 @@ class Trading:
 
     async def cancel(self, account: str, key: int) -> Order:
         """Cancel what is left of an order. Raises Closed if nothing is left, and AwaitsVenues."""
-        name, kind = new_name(), int(CommandKind.CANCEL_ORDER_BY_ID)
-        command = CancelOrderById(kind, web_session(account), 0, name, key)
+        name = new_name()
+        command = CancelOrderById(_CANCEL_BY_ID, web_session(account), 0, name, key)
         try:
             request = await self._send(command, name, None)
         except NotSent:
@@ -440,7 +446,7 @@ class Trading:
             return Canceled(count - len(routed), canceled, tuple(routed))
 
         is_same = partial(is_same_cancel, symbol)
-        command = CancelOrders(int(CommandKind.CANCEL_ORDERS), session, 0, own, symbol, 0)
+        command = CancelOrders(_CANCEL_ORDERS, session, 0, own, symbol, 0)
         self.entry.on_changes.append(collect)
         try:
             request = await self._send(command, own, is_same if name else None)
@@ -538,7 +544,7 @@ class Trading:
                 return None
             raise
         request.arrived_s = ARRIVED_S.get()
-        if command[0] == CommandKind.CANCEL_ORDERS:
+        if command[0] == _CANCEL_ORDERS:
             request.last_kind = int(EventKind.ORDERS_CANCELED)
         if not await entry.answer(request):
             advice = _SAME_NAME if may_be_copy else _WITHOUT_NAME[command[0]]

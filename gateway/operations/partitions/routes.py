@@ -8,6 +8,7 @@ from collections.abc import Awaitable, Callable, Iterable, Sequence
 from typing import Any, Final, TypeAlias
 
 import msgspec
+from msgspec.structs import replace
 
 from replicated_exchange.cluster.gaps import shard_among
 from replicated_exchange.gateway.dates import Dates
@@ -140,6 +141,6 @@ def _by_parameter(twins: Sequence[Route], of_all: Route | None) -> Route:
         values = msgspec.structs.asdict(call.query)
         is_of_all = values.pop("partition") is None and of_all is not None
         route = of_all if of_all and is_of_all else twins[partition_in(call, len(twins))]
-        return await route.handler(call._replace(query=plain and plain(**values)))
+        return await route.handler(replace(call, query=plain and plain(**values)))
 
     return twins[0]._replace(handler=handler, query=query)

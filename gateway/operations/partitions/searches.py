@@ -69,7 +69,7 @@ class Searches:
 
         def read(number: int, most: int = ROWS) -> Awaitable[Row]:
             own = replace(call.query, after=after if number == first else "")
-            return self._lookups[number].orders(call._replace(query=own), most)
+            return self._lookups[number].orders(replace(call, query=own), most)
 
         places = [each for each in await self._places(call.query.symbol) if each >= first]
         pages, missing = await _of_each(places, read)
@@ -96,7 +96,7 @@ class Searches:
     async def _trades(self, call: Call) -> Row:
         def read(number: int, before: int, most: int) -> Awaitable[Row]:
             own = convert(asdict(call.query) | {"before": before}, TradesQuery)
-            return self._lookups[number].trades(call._replace(query=own), most)
+            return self._lookups[number].trades(replace(call, query=own), most)
 
         places = await self._places(call.query.symbol, call.query.match)
         pages, found = await self._newest("trades", call.query.before, places, read)
@@ -105,7 +105,7 @@ class Searches:
     async def _stored_orders(self, call: Call) -> Row:
         def read(number: int, before: int, most: int) -> Awaitable[Row]:
             own = convert(asdict(call.query) | {"before": before}, StoredOrdersQuery)
-            return self._officers[number].orders(call._replace(query=own), most)
+            return self._officers[number].orders(replace(call, query=own), most)
 
         places = await self._places(call.query.symbol)
         pages, found = await self._newest("orders", call.query.before, places, read)

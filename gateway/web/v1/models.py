@@ -15,6 +15,7 @@ from replicated_exchange.gateway.web.orders import (
     IS_WAITING,
     PENDING,
     Order,
+    order_id_of,
 )
 from replicated_exchange.gateway.web.v1.calls import MarginCall
 from replicated_exchange.matching.types import (
@@ -31,7 +32,7 @@ from replicated_exchange.oms.linked_orders import Link, LinkRole, OrderClass
 from replicated_exchange.oms.local_time import time_text
 from replicated_exchange.oms.price import money_text
 from replicated_exchange.oms.state.users import web_session
-from replicated_exchange.oms.terms import Instruction, Terms, as_terms
+from replicated_exchange.oms.terms import Instruction, Terms
 
 SideName = Literal["BUY", "SELL", "SELL_SHORT", "SELL_SHORT_EXEMPT"]
 TypeName = Literal[
@@ -77,7 +78,15 @@ _CANCEL_REASONS: Final[dict[int, str]] = {
 _REJECT_REASONS: Final[dict[int, str]] = {int(each): each.name for each in RejectReason}
 _CLASS_NAMES: Final = {int(each): each.name for each in OrderClass}
 _ROLE_NAMES: Final = {int(each): each.name for each in LinkRole}
+_PEG_NAMES: Final = {value: name for name, value in PEGS.items()}
 _BY_PERCENT: Final = int(Instruction.TRAIL_PERCENT)
+_FLAGS: Final = (
+    ("hidden", int(Instruction.HIDDEN)),
+    ("postOnly", int(Instruction.POST_ONLY)),
+    ("allOrNone", int(Instruction.ALL_OR_NONE)),
+    ("routable", int(Instruction.ROUTABLE)),
+    ("intermarketSweep", int(Instruction.INTERMARKET_SWEEP)),
+)
 _REJECTED: Final = int(OrdStatus.REJECTED)
 
 
@@ -356,7 +365,7 @@ def answer_of(order: Order) -> OrderAnswer:
     """An order as JSON. Only orders from other sessions than the web have `session`."""
     price, status, entered = order.price, order.status, time_text(order.entered_ns)
     found = OrderAnswer(
-        orderId=order.order_id,
+        orderId=order_id_of(order.key),
         clientOrderId=order.client_id,
         symbol=order.symbol,
         side=SIDE_NAMES.get(order.side) or str(order.side),
@@ -377,9 +386,10 @@ def answer_of(order: Order) -> OrderAnswer:
     if order.session != web_session(order.account):
         found.session = order.session
     if order.terms:
-        terms = as_terms(order.terms)
+        terms = Terms(*order.terms)
         add_terms(found, terms)
         found.type = "TRAILING_STOP" if terms.trail_amount > 0 else found.type
+    if order.trigger:
         add_trigger(found, order.trigger, order.side, is_open=order.is_open)
     if order.link:
         found.link = link_answer(Link(*order.link))
@@ -408,22 +418,25 @@ def add_terms(found: Any, terms: Terms) -> None:
     found.displayQuantity = terms.display_qty
     found.displayRange = terms.display_range
     found.minQuantity = terms.min_qty
-    found.hidden = bool(terms.instructions & Instruction.HIDDEN)
-    found.postOnly = bool(terms.instructions & Instruction.POST_ONLY)
-    found.allOrNone = bool(terms.instructions & Instruction.ALL_OR_NONE)
-    found.routable = bool(terms.instructions & Instruction.ROUTABLE)
-    found.intermarketSweep = bool(terms.instructions & Instruction.INTERMARKET_SWEEP)
-    found.book = "MIDPOINT" if terms.in_midpoint_book else ""
-    if terms.instructions & _BY_PERCENT:
-        found.trailPercent = money_text(terms.trail_amount)
-    elif terms.trail_amount > 0:
+    if terms.trail_amount > 0:
         found.trailAmount = price_text(terms.trail_amount)
-    if terms.peg in PEGS.values():
-        found.peg = PegType(terms.peg).name
+    if terms.instructions:
+        _add_instructions(found, terms)
+    found.peg = _PEG_NAMES.get(terms.peg, "")
     if terms.peg_offset:
         found.pegOffset = money_text(terms.peg_offset)
     if 0 < terms.expire_time_ns < 2**63:
         found.expireTime = time_text(terms.expire_time_ns)
+
+
+def _add_instructions(found: Any, terms: Terms) -> None:
+    given = terms.instructions
+    for name, flag in _FLAGS:
+        setattr(found, name, given & flag != 0)
+    found.book = "MIDPOINT" if terms.in_midpoint_book else ""
+    if given & _BY_PERCENT:
+        found.trailAmount = ""
+        found.trailPercent = money_text(terms.trail_amount)
 
 
 LIQUIDITY_NAMES: Final[dict[int, str]] = {

@@ -75,6 +75,7 @@ _TERMS: Final = [each for each in structs.fields(NewOrder) if each.name not in _
 _given_terms: Final = attrgetter(*(each.name for each in _TERMS))
 _NONE_GIVEN: Final = tuple(each.default for each in _TERMS)
 """Most orders have no further terms, and one comparison finds that out."""
+_NO_CHANGE: Final = NewValues()
 
 
 class OrderQuery(Struct, forbid_unknown_fields=True, rename={"from_": "from"}, kw_only=True):
@@ -224,7 +225,7 @@ class OrderHandlers:
             price("stopPrice", asked.stopPrice),
             *_trail_of(asked),
         )
-        if values == NewValues():
+        if values == _NO_CHANGE:
             raise ApiError(
                 Code.INVALID_FIELD,
                 "the request changes nothing: give quantity, price, stopPrice, trailAmount, "

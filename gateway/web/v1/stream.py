@@ -29,7 +29,7 @@ from replicated_exchange.cluster.server.websockets import (
     SharedState,
     new_socket,
 )
-from replicated_exchange.gateway.http.access_log import record_message, record_opening
+from replicated_exchange.gateway.http.access_log import is_recorded, record_message, record_opening
 from replicated_exchange.gateway.http.authentication import Authentication
 from replicated_exchange.gateway.http.decoding import invalid
 from replicated_exchange.gateway.http.endpoint import Access, Call, Route
@@ -80,7 +80,7 @@ from replicated_exchange.oms.events.table import decode
 from replicated_exchange.oms.linked_orders import Link
 from replicated_exchange.oms.price import money_text
 from replicated_exchange.oms.state.users import web_session
-from replicated_exchange.oms.terms import as_terms
+from replicated_exchange.oms.terms import Terms
 from replicated_exchange.protocols.event_positions import Position
 
 _FAILED: Final = "an internal error has lost an update: read all lists again"
@@ -91,6 +91,10 @@ _MESSAGES_PER_TURN: Final = 64
 """Of one client. Other work waits for no more than these."""
 _READ_TOGETHER: Final = 500
 _SYMBOLS_MAX: Final = 1_000
+_TEXT: Final = aiohttp.WSMsgType.TEXT
+_PING: Final = aiohttp.WSMsgType.PING
+_PONG: Final = aiohttp.WSMsgType.PONG
+_ENDS: Final = {aiohttp.WSMsgType.CLOSE, aiohttp.WSMsgType.CLOSING, aiohttp.WSMsgType.CLOSED}
 
 EVENT_NAMES: Final = {
     ACCEPTED: "ACCEPTED",
@@ -227,7 +231,7 @@ def order_update(account: str, seq: int, time_ns: int, event: Event) -> bytes:
         session="" if order.owner == web_session(account) else order.owner,
     )
     if order.terms:
-        terms = as_terms(order.terms)
+        terms = Terms(*order.terms)
         add_terms(update, terms)
         add_trigger(update, trigger_after(event), order.side, is_open=True)
         update.orderType = "TRAILING_STOP" if terms.trail_amount else update.orderType
@@ -488,16 +492,14 @@ class Stream:
     # --- requests of readers ---
 
     async def _read(self, reader: Subscriber, handshake: web.Request) -> None:
-        sender, count = Sender(reader, handshake), 0
-        async for message in reader.socket:
-            if reader.is_closed:
-                return
+        sender, count = Sender(reader, handshake, is_recorded(handshake)), 0
+        while (message := await reader.socket.receive()).type not in _ENDS and not reader.is_closed:
             reader.silent_beats, kind = 0, message.type
-            if kind == aiohttp.WSMsgType.PING:
+            if kind == _PING:
                 with suppress(ConnectionError):  # the next read finds the end
                     await reader.socket.pong(message.data)
-            elif kind != aiohttp.WSMsgType.PONG and not (
-                kind == aiohttp.WSMsgType.TEXT and await self._orders.take(sender, message.data)
+            elif kind != _PONG and not (
+                kind == _TEXT and await self._orders.take(sender, message.data)
             ):
                 request = self._request_in(message, reader)
                 record_message(handshake, "" if request is None else request.action)
@@ -509,7 +511,7 @@ class Stream:
 
     def _request_in(self, message: aiohttp.WSMessage, reader: Subscriber) -> Subscription | None:
         """None for a wrong message, which is answered here."""
-        if message.type != aiohttp.WSMsgType.TEXT:
+        if message.type != _TEXT:
             self._complain(reader, "send requests as JSON in text frames, not in binary frames")
             return None
         try:

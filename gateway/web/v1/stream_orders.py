@@ -13,14 +13,14 @@ from dataclasses import dataclass, field
 from typing import Annotated, Any, Final, Literal
 
 import msgspec
-from msgspec import Meta, Raw, Struct
+from msgspec import Meta, Raw, Struct, structs
 
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.server import bugs
 from replicated_exchange.cluster.server.http_library import web
 from replicated_exchange.gateway.http.access_log import record_answer, record_message
 from replicated_exchange.gateway.http.decoding import invalid, json_decoder
-from replicated_exchange.gateway.http.endpoint import Call, Endpoints, Route
+from replicated_exchange.gateway.http.endpoint import ARRIVED_S, Answer, Call, Endpoints, Route
 from replicated_exchange.gateway.http.errors import ApiError, Code, Problem
 from replicated_exchange.gateway.http.readers import Reader
 from replicated_exchange.gateway.web.lookup import Lookup
@@ -91,6 +91,8 @@ class Sender:
 
     reader: Reader
     handshake: web.Request
+    is_recorded: bool
+    """Whether the process has an access log."""
     in_flight: int = 0
     answers: list[tuple[bytes, int]] = field(default_factory=list)
 
@@ -167,7 +169,9 @@ class StreamOrders:
     ) -> None:
         """Answer a request. `is_found` is set when it no longer looks for the ID of its order."""
         started_s, code = system.monotonic(), 0
-        route, headers = self._routes[message.action], dict[str, str]()
+        ARRIVED_S.set(started_s)
+        route = self._routes[message.action]
+        headers: dict[str, str] = {}
         sender.in_flight += 1
         try:
             identity = self._endpoints.admit_again(sender.reader.identity, route.access, headers)
@@ -177,9 +181,10 @@ class StreamOrders:
                 order_id, *further = await self._ids_of(identity.user.account, message)
                 is_found.set()
             call = Call(identity, sender.handshake, body, None, {"orderId": order_id})
-            body, status, _ = await (
+            found: Answer = await (
                 _cancel_each(route, call, further) if further else route.handler(call)
             )
+            body, status = found.value, found.status
         except Exception as error:
             body = _problem_of(error, headers)
             status, code = body.status, body.code
@@ -195,7 +200,8 @@ class StreamOrders:
         if wait_s := headers.get("Retry-After"):
             answer.retryAfter = int(wait_s)
         sender.answer(_encode(answer))
-        record_answer(sender.handshake, message.action, status, code, body.orderId, started_s)
+        if sender.is_recorded:
+            record_answer(sender.handshake, message.action, status, code, body.orderId, started_s)
 
     def _checked(self, sender: Sender, message: OrderMessage) -> Any:
         """The decoded body of a request that may be carried out. Raises ApiError."""
@@ -233,7 +239,7 @@ class StreamOrders:
 
 async def _cancel_each(route: Route, call: Call, further: Sequence[str]) -> Any:
     """Cancel the order of a call and further ones. The answer is the least successful one."""
-    calls = call, *(call._replace(parts={"orderId": each}) for each in further)
+    calls = call, *(structs.replace(call, parts={"orderId": each}) for each in further)
     results = await asyncio.gather(*map(route.handler, calls), return_exceptions=True)
     worst = max(results, key=lambda each: getattr(each, "status", 500))
     if isinstance(worst, BaseException):
