@@ -110,6 +110,7 @@ from replicated_exchange.gateway.fix.session_layer.store import (
     StoreError,
     store_path,
 )
+from replicated_exchange.gateway.fix.turns import Turns
 from replicated_exchange.gateway.fix.waiting_positions import WaitingPositions
 from replicated_exchange.gateway.order_entry import (
     INTERNAL_ERROR,
@@ -259,7 +260,7 @@ class Backend(ABC):
 
     def write_progress(self) -> None:
         """Events that are read but not stored must be read again after a crash."""
-        is_holding = any(map(_HELD, self._entry.sessions.values()))
+        is_holding = any(map(_HELD, self._entry.waiting))  # these include all that are opening
         if self._entry.last_event_seq > self._entry.progress.event_seq and not is_holding:
             self._entry.progress.write(self._entry.last_event_seq)
 
@@ -389,6 +390,7 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
         """The folder was empty, and the gateway has not read the earlier events yet."""
         self._redeliveries = Redeliveries(self.clock_ns)
         self.sessions: dict[str, ClientSession] = {}
+        self.turns: Turns[ClientSession] = Turns()
         self._audience: dict[str, list[ClientSession]] = {}
         """Trading session -> the client sessions that receive its events."""
         # The parts share these objects with the twins, which read the private names.
@@ -439,6 +441,7 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
                 self.sessions[comp_id] = self.backend.session_class(
                     client, settings, store, self.counters, receipt, self._request_templates
                 )
+                self.turns.add(self.sessions[comp_id])
                 if began_ns := self._day_began_ns:
                     self.sessions[comp_id].begin_trading_day(format_utc_timestamp(began_ns))
             self.sessions[comp_id].settings = client
@@ -842,6 +845,7 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
         self.act(session, ended, now_ns)
         if fix.state is not SessionState.ACTIVE:
             return
+        self.turns.set_heartbeat(session, fix.heartbeat_ns)
         log_logon(session.settings.comp_id, connection, logon, fix)
         session.store.append_unsent(0)
         session.was_cut = False
@@ -1046,7 +1050,8 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
             self.faults.on_time()
         now_ns = self.clock_ns()
         self.follow_schedule(now_ns)
-        for session in self.sessions.values():
+        self.turns.tick()
+        for session in self.turns.present:
             if session.connection is not None:
                 self._on_time_of(session, session.connection, now_ns)
         self._admission.on_time(now_ns)
@@ -1160,6 +1165,7 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
         self._end_redelivery(session)
         session.listings = Listings()
         session.connection = None
+        self.turns.set_heartbeat(session, 0)
         session.cancels_on_disconnect = session.settings.cancel_on_disconnect
         session.opening = None
         session.verdict = None

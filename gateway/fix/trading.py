@@ -247,7 +247,7 @@ class Trading(Backend):
             self._report_outage(now_ns)
         if self._entry.outage.expires_orders:
             self._entry.queue.change_pending(expire_stale)
-        for session in self._entry.sessions.values():
+        for session in self._entry.turns.present:
             if session.close_pending and session.connection is None:
                 self.close_in_cluster(session)
 
