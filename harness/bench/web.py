@@ -5,6 +5,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import gc
 import re
 import time
 from collections import Counter, defaultdict, deque
@@ -55,6 +56,9 @@ _CHANGES: Final = WITH_WEB | {
     "web.max_streams_per_key": "10000",
 }
 _LATE_S: Final = 30.0
+_STEP_S: Final = 0.001
+"""uvloop does not sleep at all for a shorter time, so the clients would take a core from the
+exchange. The latency includes the wait for the next step."""
 _LAST_TICK_S: Final = 1.5
 _METHODS: Final = {"enter": "POST", "replace": "PATCH", "cancel": "DELETE"}
 _ANSWER: Final = re.compile(rb'{"type":"ANSWER","id":(\d+),"status":(\d+)')
@@ -221,6 +225,7 @@ async def _send_orders(
         _, client = await loop.create_connection(lambda: _Client(orders), *address)
         orders.free.append(client)
     await orders.send_for(load.warm_up_s)
+    gc.freeze()  # a collection in this process would count as latency
     pipe.send("warm")
     pipe.send(await orders.send_for(load.seconds))
 
@@ -264,7 +269,7 @@ class _Orders:
                 self._count += 1
                 result.sent += 1
             self.send()
-            await asyncio.sleep(0.0005)
+            await asyncio.sleep(_STEP_S)
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(_LATE_S):
                 await self._complete.wait()
