@@ -34,10 +34,12 @@ async def expire_candles(history: TradeHistory, nodes: Nodes, kept_days: int) ->
 
 
 async def expire_once(history: TradeHistory, nodes: Nodes, before_s: int) -> None:
-    """Go through all instruments. One whose actions no node reports waits for the next round."""
+    """Go through the instruments with old candles. One whose actions no node reports waits for the
+    next round."""
     await history.read(partial(CandleStore.remove_intraday_levels, before_s=before_s))
     symbol: str | None = ""
-    while symbol := await history.read(partial(CandleStore.symbol_after, symbol=symbol or "")):
+    next_symbol = partial(CandleStore.symbol_with_old_candles, before_s=before_s)
+    while symbol := await history.read(partial(next_symbol, after=symbol or "")):
         if (actions := await nodes.adjustments([symbol])) is not None:
             actions_s = [each.time_ns // 10**9 for each in actions]
             if await history.read(

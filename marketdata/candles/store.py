@@ -365,6 +365,17 @@ class CandleStore:
         found: str | None = self._database.execute(query, (symbol,)).fetchone()[0]
         return found
 
+    def symbol_with_old_candles(self, after: str, before_s: int) -> str | None:
+        """The next symbol that has a candle shorter than a day from before this time."""
+        query = "SELECT 1 FROM candles WHERE symbol = ? AND interval_s = ? AND start_s < ? LIMIT 1"
+        shorter = [each for each in INTERVALS.values() if each < DAY_S]
+        symbol: str | None = after
+        while symbol := self.symbol_after(symbol or ""):
+            rows = (self._database.execute(query, (symbol, each, before_s)) for each in shorter)
+            if any(row.fetchone() for row in rows):
+                break
+        return symbol
+
     def oldest_trade_s(self, symbol: str) -> int | None:
         """The first minute whose trades are kept."""
         query = "SELECT min(minute_s) FROM trades WHERE symbol = ?"

@@ -64,3 +64,11 @@ async def test_nothing_is_removed_while_no_node_reports_the_actions(tmp_path):
     with store_of(tmp_path, TRADES) as store:
         await expire(store, "2027-01-01T00:00:00-05:00", None)
         assert dates_of(store, "AAPL", "1m") == list(range(1, 14))
+
+
+def test_a_round_passes_the_instruments_without_old_candles(tmp_path):
+    with store_of(tmp_path, TRADES[2:]) as store:
+        next_symbol = store.symbol_with_old_candles
+        assert next_symbol("", second("2026-03-01T12:00:00-05:00")) is None
+        assert next_symbol("", second("2026-03-02T00:00:00-05:00")) == "AAPL"
+        assert next_symbol("AAPL", second("2026-03-02T00:00:00-05:00")) == "MSFT"
