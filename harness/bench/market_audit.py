@@ -65,8 +65,9 @@ class MarketAudit(Audit):
         get, kind = message.get, kind_of(message)
         session, exec_type = get(56) or "", get(150)
         if kind is None:
-            self._counts["expired"] += exec_type == "C"
-            self._counts["triggered"] += get(636) == "Y" and get(99) is not None
+            if self.all_answered:  # the opening is over
+                self._counts["expired"] += exec_type == "C"
+                self._counts["triggered"] += get(636) == "Y" and get(99) is not None
             return
         self.reports[session, kind] += 1
         try:

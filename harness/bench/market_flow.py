@@ -109,8 +109,10 @@ class Population:
         return ACCOUNTS if Property.ACCOUNTS in self.properties else self.sessions
 
     def is_cash(self, account: int) -> bool:
-        """Half of the accounts of each session are cash accounts, and the others have margin."""
-        return Property.ACCOUNTS in self.properties and account.bit_count() % 2 == 1
+        """Whether an account is among the half that has no margin. Brackets need such accounts,
+        because the exchange rejects an entry that would cover a short position."""
+        has_both = not self.properties.isdisjoint((Property.ACCOUNTS, Property.STOPS))
+        return has_both and account.bit_count() % 2 == 1
 
     def firm(self, account: int) -> int:
         """A session with several accounts has a firm to itself."""
@@ -241,16 +243,18 @@ class MarketFlow:
 
     def _depth(self) -> int:
         """The ticks between the middle and an order that is not expected to trade."""
-        return 2 + int(50 * self._random() ** 1.5 if self._drifts else 18 * self._random())
+        return 2 + int((50 if self._drifts else 18) * self._random())
 
-    def _order(self, book: Book, side: int, price: int, quantity: int = 0) -> Order:
-        """An order of any account. A cash account sells only the lots that it has bought."""
+    def _order(
+        self, book: Book, side: int, price: int, quantity: int = 0, *, is_cash: bool = False
+    ) -> Order:
+        """An order of any account, or of a cash account, which sells only what it has bought."""
         lots = book.lots
         if side == OFFER and not quantity and lots and lots[0][0] <= self._key:
             _, account, quantity = lots.popleft()
         else:
             account = self._any_account()
-            while side == OFFER and self._is_cash[account]:
+            while (side == OFFER or is_cash) and self._is_cash[account] != is_cash:
                 account = self._any_account()
         if not quantity:
             sizes = _QUANTITIES if self._drifts else (QUANTITY,)
@@ -322,10 +326,16 @@ class MarketFlow:
         book, chance = self._books[self._any_instrument()], self._random()
         is_linked = chance < self._linked
         is_bracket = chance < self._linked * _BRACKETS / (_STOPS + _BRACKETS)
-        side = BID if is_bracket or self._random() < 0.5 else OFFER
+        if is_bracket:
+            side = BID
+        elif is_near and self._drifts:
+            side = self._with_the_trend(book)
+        else:
+            side = BID if self._random() < 0.5 else OFFER
         if is_linked and not is_bracket:
             return self._stop(book, side)
-        order = self._order(book, side, book.middle - side * (1 if is_near else self._depth()))
+        price = book.middle - side * (1 if is_near else self._depth())
+        order = self._order(book, side, price, is_cash=is_bracket and any(self._is_cash))
         if not is_linked and chance < self._linked + self._gtd:
             order.note = Note.GTD
             is_lot = side == OFFER and self._is_cash[order.account]
@@ -380,16 +390,19 @@ class MarketFlow:
             body += self._terms(order, prices).replace("\x01", f"\x0167={number}\x01", 1)
         return self._request(entry, Kind.NEW, Note.BRACKET, "E", body)
 
+    def _with_the_trend(self, book: Book) -> int:
+        """The side of an eager member. Most of them push the price towards its goal."""
+        while book.middle == book.goal:
+            book.goal = round(book.opening * (1 + _TREND_RANGE * (2 * self._random() - 1)))
+        trend = BID if book.goal > book.middle else OFFER
+        return trend if self._random() < _WITH_THE_TREND else -trend
+
     def _cross(self) -> Request | None:
         """An order that takes the best few of the other side; None if there are none in reach."""
         book, side = self._to_cross.popleft()
         reach, count = 1, TAKEN_BY_A_CROSSING_ORDER
         if self._drifts:
-            while book.middle == book.goal:
-                change = _TREND_RANGE * (2 * self._random() - 1)
-                book.goal = round(book.opening * (1 + change))
-            trend = BID if book.goal > book.middle else OFFER
-            side = trend if self._random() < _WITH_THE_TREND else -trend
+            side = self._with_the_trend(book)
             reach, count = 10, 1 + int(self._random() * (2 * count - 1))
         taken = book.best(-side, count, book.middle + side * reach)
         if not taken:
