@@ -357,7 +357,7 @@ class FakeClusterClient:
         """Only the queries about the feed, indices, dates, currency, sessions and past events."""
         if sink == SINK_NAME:
             return await self._ask_publisher(request, node_id)
-        if request[0] in ("indices", "calendar", "shown_sessions"):
+        if request[0] in ("indices", "calendar", "shown_sessions", "session_accounts"):
             return ExchangeService.queries[request[0]](self._cluster.machine.state, *request[1:])
         if request[0] == "ungranted":
             return []  # it has no roles
