@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable
 from contextlib import suppress
-from datetime import UTC
+from datetime import UTC, tzinfo
 from enum import Enum, auto
 from functools import partial
 from typing import Final, final
@@ -64,6 +64,8 @@ class FixGateway(SessionGateway[FixGatewaySettings]):
     )
     _currency_query: asyncio.Task[None] | None = None
     _names_query: asyncio.Task[None] | None = None
+    _market: tuple[str, tzinfo | None, int] | None = None
+    """The currency and the zone that so many sessions have. Each connection asks for them."""
 
     def __init__(
         self,
@@ -276,9 +278,12 @@ class FixGateway(SessionGateway[FixGatewaySettings]):
     async def _follow_currency(self) -> None:
         _, code = await asyncio.gather(self._dates.refresh(), self._currency.read())
         calendar = self._dates.calendar
-        for session in self._fix.sessions.values():
-            session.set_market(code, calendar.zone if calendar.changes else None)
-            session.notes.names = self._names.by_symbol
+        zone, sessions = calendar.zone if calendar.changes else None, self._fix.sessions.values()
+        if self._market != (code, zone, len(sessions)):
+            self._market = code, zone, len(sessions)
+            for session in sessions:
+                session.set_market(code, zone)
+                session.notes.names = self._names.by_symbol
 
     async def _follow_names(self) -> None:
         while True:

@@ -42,7 +42,7 @@ def translate_mutated_requests(seed: int, count: int) -> Counter:
     shared = RequestTemplates("EXCH")
     for _ in range(count // MESSAGES_PER_CLIENT):
         dialect = DIALECTS[chance.choice(sorted(DIALECTS))]
-        client = RandomClient(chance, chance.choice((1, 2, 3, 100)), dialect.dictionary.name)
+        client = RandomClient(chance, chance.randrange(1, 1_000), dialect.dictionary.name)
         sender = Sender(client.comp_id, client.account, "", dialect, UTC, 60, 0, Notes())
         translator = shared.translator(sender)
         session = FixSession(

@@ -150,7 +150,7 @@ class RandomClient:
         if is_order and (3 in habits or self.dictionary.name == "FIX.4.2"):
             yield 21, 1
         if 4 in habits:
-            is_own = msg_type == "G" or self.chance.random() < 0.9
+            is_own = self.chance.random() < 0.9
             yield 1, self.account if is_own else f"ACC{self.chance.randrange(2_000)}"
         if 5 in habits:
             yield 58, f"strategy={self.chance.randrange(10**6)} of desk 4"

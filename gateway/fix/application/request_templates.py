@@ -70,12 +70,12 @@ class Slot(IntEnum):
     MSG_SEQ_NUM = 1
     SENDING_TIME = 2
     SESSION = 3  # the core fills this slot and the next one from the Translator
-    OWN_ACCOUNT = 4
+    OWN_ACCOUNT = 4  # that of an order without Account(1)
     LIST_ID = 5
     CL_ORD_ID = 6
     SYMBOL = 7
-    ACCOUNT = 8  # an Account(1) that differs from OWN_ACCOUNT
-    MEMO = 9  # the core joins all fields of this slot, as attribution_memo does
+    MEMO = 8  # the core joins all fields of this slot, as attribution_memo does
+    ACCOUNT = 9
     ORIG_CL_ORD_ID = 10
     ORDER_ID = 11
     QUANTITY = 12
@@ -222,8 +222,6 @@ def _translate_marked(
             if rule is not None and variables >> (slot := rule.slot.of_order(order)) & 1:
                 mark, values[place] = _mark(rule.kind, slot, values[place], trial)
                 slots[mark] = slot
-            elif tag == 1:
-                values[place] = account
             elif tag in FIX_TAGS and sender.dialect.dictionary.types.get(tag) == "STRING":
                 values[place] = text_mark(memo_slot, trial)
         if variables >> memo_slot & 1:

@@ -461,13 +461,17 @@ _TEXTS: Final = {reason: text for texts in _REJECTIONS.values() for reason, text
 
 
 def examined_facts(reason: int) -> set[str]:
-    """Which of `found` and `limit` the text of a reason does not simply copy as text, money or a
-    price band."""
+    """Which of `found` and `limit` the text of a reason does not simply copy as text, money, a time
+    or a price band. A text may depend on whether a value is empty."""
     text = _TEXTS.get(reason, "")
+    if text is _unknown_account:
+        return set()
     if callable(text):
         return {"found", "limit"}
     fields = string.Formatter().parse(text)
-    return {name for _, name, form, _ in fields if name and form not in ("", "money", "band")}
+    return {
+        name for _, name, form, _ in fields if name and form not in ("", "money", "time", "band")
+    }
 
 
 def reject_text(reason: int, facts: Facts) -> str:

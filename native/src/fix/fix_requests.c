@@ -23,7 +23,7 @@ enum {
 
 /* request_templates.Slot */
 enum { NO_SLOT, MSG_SEQ_NUM, SENDING_TIME, SESSION, OWN_ACCOUNT, LIST_ID };
-enum { CL_ORD_ID = LIST_ID + 1, SYMBOL, ACCOUNT, MEMO };
+enum { CL_ORD_ID = LIST_ID + 1, SYMBOL, MEMO };
 enum { SLOTS_OF_ORDER = 16, ORDERS_MAX = 3 };
 
 /* oms.attribution */
@@ -56,7 +56,7 @@ typedef struct {
     Route of_partition[PARTITIONS_MAX];
 } Routes;
 
-typedef enum { FOR_PYTHON, IS_CONSTANT, IS_VARIABLE, IS_OWN_ACCOUNT } Verdict;
+typedef enum { FOR_PYTHON, IS_CONSTANT, IS_VARIABLE } Verdict;
 
 /* --- fields ----------------------------------------------------------------------------------- */
 
@@ -119,9 +119,9 @@ static Rule rule_of(const Translator *translator, size_t tag)
     return is_listed ? ((const Rule *)translator->rules.at)[tag] : (Rule){CONSTANT, NO_SLOT, 0};
 }
 
-/* The key gets a constant field whole. Of a variable one it gets the tag, and whether the value is
- * below 0 or is the session's own account. Tags that share a slot must have the same value, which
- * also checks SenderCompID. Each further ClOrdID starts the slots of the next order of a list. */
+/* The key gets a constant field whole, and of a variable one the tag and the sign. Tags that share
+ * a slot must have the same value, which also checks SenderCompID. Each further ClOrdID starts the
+ * slots of the next order of a list. */
 static bool take_apart(Message *message, const Translator *translator, Memos memos)
 {
     const uint8_t *at = message->bytes.at, *end = at + message->bytes.size, *next;
@@ -135,8 +135,6 @@ static bool take_apart(Message *message, const Translator *translator, Memos mem
             return false;
         Rule rule = rule_of(translator, tag);
         Verdict verdict = judge(rule, value.text, &value.number);
-        if (rule.slot == ACCOUNT && texts_equal(value.text, translator->account))
-            verdict = verdict == IS_VARIABLE ? IS_OWN_ACCOUNT : verdict;
         order += rule.slot == CL_ORD_ID && has_variable(message, CL_ORD_ID);
         size_t slot = rule.slot + (rule.slot < CL_ORD_ID ? 0 : order * SLOTS_OF_ORDER);
         if (verdict == FOR_PYTHON || order == ORDERS_MAX || slot >= SLOTS_OF_MESSAGE)
@@ -155,8 +153,8 @@ static bool take_apart(Message *message, const Translator *translator, Memos mem
         if (verdict == IS_CONSTANT) {
             add_to_key(message, text_between(at, next));
         } else {
-            bool flag = rule.kind == TEXT ? verdict == IS_OWN_ACCOUNT : value.text.at[0] == '-';
-            add_byte_to_key(message, (uint8_t)(0x80 | flag << 6 | tag >> 8));
+            bool is_negative = value.text.at[0] == '-' && rule.kind != TEXT;
+            add_byte_to_key(message, (uint8_t)(0x80 | is_negative << 6 | tag >> 8));
             add_byte_to_key(message, (uint8_t)tag);
         }
     }

@@ -269,16 +269,29 @@ def test_a_bracket_stays_in_the_core_from_its_entry_to_its_end(tmp_path, version
     twins.finish()
 
 
-def test_the_price_bands_of_all_instruments_share_one_template():
+@pytest.mark.parametrize(
+    ("reason", "facts"),
+    [
+        (RejectReason.PRICE_OUT_OF_BAND, lambda n: (n, f"{n}-{n * 10_000}")),
+        (RejectReason.UNKNOWN_ACCOUNT, lambda n: (f"A{n}", "")),
+        (RejectReason.UNKNOWN_ACCOUNT, lambda n: (f"A{n}", f"B{n}")),
+        (RejectReason.INVALID_EXPIRE_TIME, lambda n: (START_NS - n * 10**6, "")),
+        (RejectReason.BUYING_POWER, lambda n: (f"{n}.00 needed", f"{n - 1}.00")),
+        (RejectReason.PRICE_OFF_GRID, lambda n: (n, 100)),
+    ],
+)
+def test_the_usual_rejections_of_one_reason_share_a_template(reason, facts):
     dialect, encoder = DIALECTS["FIX.4.4"], FixEncoder("FIX.4.4", "EXCH", "CLIENT1")
     templates = report_templates(application_message, dialect, has_notes=False)
-    for low in range(1, 100):
-        event = (int(EventKind.ORDER_REJECTED), "CLIENT1", "a", 0, "ACC1", f"S{low}", 1, 2, 0, 9, 9)
-        event += (0, 0, 0, 8, 0, int(RejectReason.PRICE_OUT_OF_BAND), 9, f"{low}-{low * 10_000}")
+    now = format_utc_timestamp(0)
+    for number in range(1, 100):
+        event = (int(EventKind.ORDER_REJECTED), "CLIENT1", "a", 0, f"A{number}", f"S{number}")
+        event += (1, 2, 0, 9, 9, 0, 0, 0, 8, 0, int(reason), *facts(number))
         packed = as_the_client_has_them([(1, event)])
         *_, found = native.core.fix_reports(templates, packed, 0, 0, 0, encoder.header, 0, 7, 0, 1)
-        assert f"the price band 0.{low:04}".rstrip("0").encode() in found
-        assert f" to {low}.00: check".encode() in found
+        message = application_message(event, 1, now, dialect, Notes())
+        assert found == encoder.encode(*message, 7, now)
+        assert b"Rejected with reason" not in found
     assert len(templates) == 2  # the key of its form, and that of its codes
 
 
