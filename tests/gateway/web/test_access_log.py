@@ -11,6 +11,7 @@ from support.operations_lab import operations_lab
 from support.web_lab import close_code, log_in, page
 
 from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.server.http_server import HttpServer
 from replicated_exchange.exchange.data_files import unknown_files
 from replicated_exchange.gateway.http.access_files import moment, read
 from replicated_exchange.gateway.web.v1.orders import OrderHandlers
@@ -98,6 +99,31 @@ async def test_an_order_of_alpacas_interface_has_its_name(lab):
     path = f"/v2/orders/{(await lab.web.ask(eve, 'POST', '/v2/orders', order)).body['id']}"
     await lab.web.ask(eve, "DELETE", path)
     assert await log.lines("path", "order") == [("/v2/orders", "mine"), (path, None)]
+
+
+async def test_orders_changes_and_cancels_bypass_the_router_and_keep_their_routes(lab, monkeypatch):
+    gus, log = await user_and_log(lab, "gus")
+    routed, handle = [], HttpServer._handle
+
+    def noting(server, handler, request):
+        routed.extend([request.method] if "/orders" in request.path else [])
+        return handle(server, handler, request)
+
+    monkeypatch.setattr(HttpServer, "_handle", noting)
+    ask = lab.web.ask
+    path = f"/v1/orders/{(await ask(gus, 'POST', '/v1/orders', ORDER)).body['orderId']}"
+    await ask(gus, "PATCH", path, {"price": "98"})
+    await ask(gus, "DELETE", path, {"quantity": 1})
+    await ask(gus, "DELETE", path)
+    await ask(gus, "GET", path)
+    assert routed == ["GET"]
+    assert await log.lines("method", "route", "path", "status") == [
+        ("POST", "/v1/orders", "/v1/orders", 201),
+        ("PATCH", "/v1/orders/{orderId}", path, 200),
+        ("DELETE", "/v1/orders/{orderId}", path, 422),
+        ("DELETE", "/v1/orders/{orderId}", path, 200),
+        ("GET", "/v1/orders/{orderId}", path, 200),
+    ]
 
 
 async def test_calls_that_are_malformed_or_aborted_are_on_record(lab):
