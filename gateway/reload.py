@@ -240,7 +240,7 @@ def _merge(running: Any, wanted: Any, field: str) -> tuple[dict[str, Any], Chang
 
 def _with_credentials(running: Any, wanted: Any) -> Any:
     """A client with the wanted credentials, and a drop copy with the wanted sessions."""
-    keys = (*_CREDENTIALS, "copies_of", "copies_by_default")
+    keys = (*_CREDENTIALS, "copies_of", "copied_accounts", "copies_by_default")
     taken = {key: getattr(wanted, key) for key in keys if hasattr(wanted, key)}
     return dataclasses.replace(running, **taken)
 

@@ -317,7 +317,17 @@ class Config:
             own = {each.account: None for each in self.accounts if each.firm in reader.firms}
             named.append([name for name, account in self.sessions.items() if account in own])
             named.append([*map(web_session, own)])
+        named += map(self._sessions_trading_for, reader.accounts)
         return tuple(dict.fromkeys(name for names in named for name in names))
+
+    def _sessions_trading_for(self, account: str) -> list[str]:
+        tables = self.by_name("accounts")
+        names = [name for name, own in self.sessions.items() if own == account]
+        for each in self.fix_sessions:
+            is_listed = account in each.accounts or each.accounts == ALL_OF_THE_FIRM
+            if is_listed and tables[each.account].firm == tables[account].firm:
+                names.append(each.comp_id)
+        return [*names, web_session(account)]
 
     def by_name(self, name: str) -> dict[str, Any]:
         """The members of one of LISTS by their names; none for ""."""
@@ -972,6 +982,13 @@ def _check_clients(config: Config) -> None:
             raise ConfigError(where, "a trading session has the same name", "RISK1")
         if reader.names_nothing and config.refuse_unsafe_defaults:
             raise ConfigError(where, NAMES_NOTHING, f'firms = ["{min(firms, default="FIRM1")}"]')
+        if reader.accounts and (reader.sessions or reader.firms):
+            problem = "is set together with sessions or firms: use a second drop copy session"
+            raise ConfigError(f"{where}.accounts", problem, "[]")
+        for name in reader.accounts:
+            if name not in accounts:
+                problem = f"{name!r} is not one of [[accounts]]"
+                raise ConfigError(f"{where}.accounts", problem, f'["{min(accounts)}"]')
         for name in reader.firms:
             if name not in firms:
                 problem = f"{name!r} is not the firm of an account in [[accounts]]"

@@ -462,6 +462,10 @@ def _kind(value_type: Any, annotations: Sequence[Any], default: Any) -> Kind | N
         case [Meta(ge=int(low), le=int(high), examples=examples), *_]:
             read = _reader(int, lambda number: low <= number <= high)
             return Kind(read, f"a whole number {low}..{high}", str((examples or [default])[0]))
+        case [Text(example=example) as text, *_] if value_type == tuple[str, ...]:
+            one = _kind(str, (text,), default)
+            assert one is not None, "each text has a kind"
+            return Kind(list_of(one.read), f"{one.allowed}, in a list", f'["{example}"]')
         case [Text(longest, example, may_be_empty), *_]:
             least = 0 if may_be_empty else 1
             allowed = f"a text of {least}..{longest} printable ASCII characters without '='"

@@ -109,10 +109,13 @@ class DropCopySessionSection(FixClientSettings):
     firms: Annotated[tuple[str, ...], NAMES] = ()
     """Firms whose reports it reads: all sessions of their accounts, the web's included. With
     `firms`, an empty `sessions` adds nothing. It has no account that a sign-up has opened."""
+    accounts: Annotated[tuple[str, ...], NAMES] = ()
+    """Accounts whose reports it reads, in all sessions that trade for them, the web's included. It
+    gets none about the other accounts of these sessions. Use it instead of the two keys above."""
 
     @property
     def names_nothing(self) -> bool:
-        return not (self.sessions or self.firms)
+        return not (self.sessions or self.firms or self.accounts)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -153,8 +153,8 @@ class ClientSession:
     """
 
     __slots__ = (
-        "__dict__", "connection", "fix", "news_logon_seq", "notes", "opening", "receipt", "store",
-        "translator", "unanswered", "unprocessed_from", "waits",
+        "__dict__", "connection", "fix", "news_logon_seq", "notes", "opening", "receipt",
+        "settings", "store", "translator", "unanswered", "unprocessed_from", "waits",
     )  # fmt: skip
 
     def __init__(

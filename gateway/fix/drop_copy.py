@@ -25,6 +25,7 @@ from replicated_exchange.gateway.fix.application.requests import (
 from replicated_exchange.gateway.fix.application.texts import Message
 from replicated_exchange.gateway.fix.client_session import ClientSession, TimedEvent, Times
 from replicated_exchange.gateway.fix.connection import Connection
+from replicated_exchange.gateway.fix.drop_copy_scope import is_in_scope
 from replicated_exchange.gateway.fix.inbox import Inbox
 from replicated_exchange.gateway.fix.order_entry import Backend
 from replicated_exchange.gateway.fix.session_layer.session import Received
@@ -141,6 +142,8 @@ class DropCopy(Backend):
         if event[0] == EventKind.SESSION_RESTORED and not is_past:
             self._entry.on_restore(session, event)
         if event[0] not in COPIED_KINDS or (seq <= session.store.last_event_seq and not is_past):
+            return
+        if not is_in_scope(event, session.settings.copied_accounts):
             return
         if is_past:
             session.receipt.doubt(seq)

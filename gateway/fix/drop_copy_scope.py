@@ -1,4 +1,4 @@
-"""A drop copy session reads all firms only if its table asks for that.
+"""What a drop copy session reads. It reads all firms only if its table asks for that.
 
 Earlier releases gave all firms to a session that names neither `firms` nor `sessions`. The sessions
 of such a file keep that meaning, and no further one gets it.
@@ -10,11 +10,33 @@ from collections.abc import Container, Mapping
 from typing import Final
 
 from replicated_exchange.gateway.fix.session_layer.settings import FixSessionSettings
+from replicated_exchange.oms.accounts.limits import Scope
+from replicated_exchange.oms.events import Event, EventKind, LimitNeared, StatusSet
+from replicated_exchange.oms.events.table import EVENT_TYPES
 
 NAMES_NOTHING: Final = (
     "names neither firms nor sessions, so it would read the reports of all firms. Set one of the "
     'two keys, or write sessions = ["*"] if that is intended'
 )
+_ACCOUNT: Final = {
+    int(kind): row.tuple_class._fields.index("account")
+    for kind, row in EVENT_TYPES.items()
+    if "account" in row.tuple_class._fields
+}
+
+
+def is_in_scope(event: Event, accounts: Container[str]) -> bool:
+    """Whether a drop copy of these accounts gets an event of a session that trades for one of them.
+    Without accounts it gets all. A status of the session or its firm applies to each account."""
+    if not accounts:
+        return True
+    if event[0] == EventKind.STATUS_SET:
+        status = StatusSet(*event)
+        return status.scope != Scope.ACCOUNT or status.name in accounts
+    if event[0] == EventKind.LIMIT_NEARED:
+        near = LimitNeared(*event)
+        return near.scope == Scope.ACCOUNT and near.name in accounts
+    return event[0] in _ACCOUNT and event[_ACCOUNT[event[0]]] in accounts
 
 
 def unasked_problem(wanted: Mapping[str, FixSessionSettings], earlier: Container[str]) -> str:

@@ -964,6 +964,8 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
         key = version, has_notes = session.version, bool(session.notes)
         if not version:
             return place  # send() decides it
+        if session.settings.copied_accounts:
+            return place  # on_event() selects the events
         with_faults = self.faults.active if self.faults else ()
         if session.settings.comp_id in with_faults:
             return place

@@ -25,6 +25,7 @@ gateway.
     bust 1                    the operator declares a trade void
     risk LINE                 what tests/support/account_script.py says about accounts and limits
     funds FUND1 FUND2         FIRM1 gets these accounts, and its ACC1 may allocate
+    accounts FUND1 | *        CLIENT1 trades for these further accounts
     tick                      the exchange is told the time
     delay AAPL 3 | release    a delay of 3 ms is set | the leader releases what is due
     midpoint AAPL on|off      a midpoint book is added or removed
@@ -174,6 +175,8 @@ class ScriptPlayer:
                 accounts = tuple((name, "FIRM1", 1_000_000, 10**15) for name in rest.split())
                 self.cluster.apply((CommandKind.ADD_REFERENCE_DATA, (), accounts, ()))
                 self.cluster.apply((CommandKind.SET_CLEARING_MEMBER, "ACC1", None, None, True))
+            elif word == "accounts":
+                self.cluster.apply((CommandKind.SET_SESSION_ACCOUNTS, "CLIENT1", (*rest.split(),)))
             elif word == "delay":
                 self.cluster.delay(rest)
             elif word == "midpoint":

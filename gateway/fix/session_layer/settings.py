@@ -55,7 +55,7 @@ class FixSessionSettings(FixClientSettings):
 
     account: Annotated[str, ACCOUNT] = ""
     """Account of the orders that have no Account(1)."""
-    accounts: tuple[Annotated[str, ACCOUNT], ...] = ()
+    accounts: Annotated[tuple[str, ...], ACCOUNT] = ()
     """Further accounts of the same firm that its requests may name in Account(1); ["*"] means all
     accounts of that firm, also those that join it later."""
     cancel_on_disconnect: bool = False
@@ -66,6 +66,8 @@ class FixSessionSettings(FixClientSettings):
     """Number of the gateway in addresses.fix that the client connects to."""
     copies_of: Annotated[tuple[str, ...], NO_KEY] = ()
     """For a drop copy session: the trading sessions whose reports it receives."""
+    copied_accounts: Annotated[frozenset[str], NO_KEY] = frozenset()
+    """If it has any, it receives only the reports about these accounts."""
     copies_by_default: Annotated[bool, NO_KEY] = False
     """Whether it receives those of all firms only because its table names none."""
     is_tied: Annotated[bool, NO_KEY] = False

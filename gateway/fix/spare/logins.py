@@ -55,7 +55,8 @@ def _digest_of(client: FixSessionSettings) -> bytes:
     """A hash has a salt. Of a password in clear, too few bits count to confirm a guess."""
     secrets = _digest(client.password, 2), str(client.password_hash or "")
     names = client.username, client.certificate_name, sorted(client.copies_of)
-    return _digest((*secrets, *names, sorted(map(str, client.allowed_addresses))), 8)
+    addresses = sorted(map(str, client.allowed_addresses))
+    return _digest((*secrets, *names, addresses, *sorted(client.copied_accounts)), 8)
 
 
 def _digest(value: object, size: int) -> bytes:

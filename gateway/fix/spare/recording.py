@@ -216,7 +216,12 @@ class LogRecorder:
         for name, session in self._entry.sessions.items():
             self._stores[name].recorder = partial(self._record_change, session)
         self._clients = {
-            name: Client(self._backend.owners(each), str(each.version), each.extension_packs)
+            name: Client(
+                self._backend.owners(each),
+                str(each.version),
+                each.extension_packs,
+                tuple(sorted(each.copied_accounts)),
+            ).recorded()
             for name, each in self._entry.settings.sessions.items()
         }
         self._logins = self._present_logins()

@@ -7,7 +7,7 @@ follow each other in the gateway's queue. A record whose last part is missing ha
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple, TypeAlias, cast
 
 import msgspec
 
@@ -84,6 +84,11 @@ class Client(NamedTuple):
     owners: tuple[str, ...]
     version: str
     extension_packs: bool
+    accounts: tuple[str, ...] = ()  # of a drop copy that has only some accounts of its sessions
+
+    def recorded(self) -> Client:
+        """A spare of release 1652e47a fails on `accounts`, which is empty beside it."""
+        return self if self.accounts else cast("Client", self[:-1])
 
 
 class Progress(msgspec.Struct, array_like=True, frozen=True, tag=4):

@@ -13,6 +13,7 @@ from replicated_exchange.gateway.fix.application.dialects import DIALECTS
 from replicated_exchange.gateway.fix.application.failed_reports import report_or_news
 from replicated_exchange.gateway.fix.application.open_requests import Notes
 from replicated_exchange.gateway.fix.application.report_templates import Reporter, report_templates
+from replicated_exchange.gateway.fix.drop_copy_scope import is_in_scope
 from replicated_exchange.gateway.fix.receipts import Receipt
 from replicated_exchange.gateway.fix.redelivery import first_missing
 from replicated_exchange.gateway.fix.restores import NextLogon
@@ -101,9 +102,11 @@ class SessionCopy:
 
     def _report(self, time_ns: int, events: Numbered) -> None:
         store, place, sent_ns = self.store, 0, time_ns - system.ahead_of_clients_ns()
+        accounts = frozenset(self.client.accounts)
         while place < len(events):
             version = store.numbering.version
-            if type(events) is NumberedEvents and version and not store.numbering.is_version_open:
+            is_plain = version and not (store.numbering.is_version_open or accounts)
+            if type(events) is NumberedEvents and is_plain:
                 place, last_event_seq, records, offsets, _ = native.core.fix_reports(
                     self._how.templates(version), events, place, time_ns, sent_ns,
                     self._encoders[version].header, store.last_event_seq, store.next_out,
@@ -119,6 +122,8 @@ class SessionCopy:
                 self.restored_s = SessionRestored(*event).restored_s
             elif event[0] == EventKind.TRADING_DAY_STARTED:
                 self.day_began_ns = time_ns
+            elif not is_in_scope(event, accounts):
+                continue
             elif event[0] in self._how.kinds and event_seq > store.last_event_seq:
                 version, at = version or self.client.version, format_utc_timestamp(time_ns)
                 self._mark(store.numbering._replace(version=version, is_version_open=False))

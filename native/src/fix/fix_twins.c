@@ -131,7 +131,7 @@ static Ref report_templates(Ref entry, Ref session, Ref store)
 {
     Ref numbering = GET(store, numbering), notes = GET(session, notes);
     if (!is_none(GET(session, opening)) || item_at(numbering, IS_VERSION_OPEN).object != Py_False ||
-        HAS(notes, _texts) || HAS(notes, copies))
+        HAS(notes, _texts) || HAS(notes, copies) || HAS(GET(session, settings), copied_accounts))
         return none(entry);
     Ref key = TUPLE(entry, item_at(numbering, VERSION).object, Py_False);
     return value_for(GET(entry, _report_templates), key.object);
