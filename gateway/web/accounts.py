@@ -184,7 +184,7 @@ class Accounts:
                 keys.add(last_key := listed.order_id)
                 self._journal.take_listed(seq, time_ns, session, listed)
             if listed.remaining == 0 and listed.total < ORDERS_PER_PAGE:
-                self._journal.end_list(seq, time_ns, session, keys)
+                self._journal.end_list(seq, time_ns, account, session, keys)
                 is_done = True
 
         while not is_done:

@@ -225,7 +225,7 @@ class Journal:
         try:
             return self._take(seq, time_ns, event)
         except Exception as error:
-            self.doubt(self.orders.name_of(event[1]), seq, error)
+            self.doubt(self.orders.whose(event), seq, error)
         if event[0] in ORDER_EVENTS and event[0] != REJECTED and type(self._rows[rows]) is Fact:
             # The exchange lists only open orders, so a filled one would count as canceled.
             with suppress(Exception):  # the same bug
@@ -274,15 +274,16 @@ class Journal:
     def take_listed(self, seq: int, time_ns: int, session: str, listed: OrderListed) -> None:
         """Take an open order of a session from the exchange's list, if the journal lacks it or has
         missed events of it."""
-        known = self.orders.accounts[self.orders.name_of(session)].open_orders.get(listed.order_id)
+        event = listed._replace(owner=session)
+        known = self.orders.accounts[self.orders.whose(event)].open_orders.get(listed.order_id)
         if known is None or _progress(known) != _listed_progress(listed):
-            change = self.orders.apply(seq, time_ns, (listed.kind, session, *listed[2:]))
+            change = self.orders.apply(seq, time_ns, event)
             assert change is not None, f"session {session} is not followed"
             self._rows.append(change)
 
-    def end_list(self, seq: int, time_ns: int, session: str, keys: set[int]) -> None:
-        """The exchange has listed all open orders of a session: the others have closed."""
-        self._rows += self.orders.close_unlisted(seq, time_ns, session, keys)
+    def end_list(self, seq: int, time_ns: int, account: str, session: str, keys: set[int]) -> None:
+        """The exchange has listed an account's open orders in a session: the others have closed."""
+        self._rows += self.orders.close_unlisted(seq, time_ns, account, session, keys)
 
     def passed(self, last_seq: int) -> None:
         """All events up to this one were taken."""
@@ -386,7 +387,7 @@ class Journal:
         said = AccountDescribed(*event) if event[0] == EventKind.ACCOUNT_DESCRIBED else None
         if said is not None and not (said.request_id and said.is_counted):
             return
-        if (account := self.orders.of_session(event[1])) is None:
+        if (account := self.orders.of_event(event)) is None:
             return
         statement = self._statements[account.name]
         before = Head.of(statement)
@@ -423,7 +424,7 @@ class Journal:
 
     def _take_answer(self, seq: int, time_ns: int, answer: CancelRejected | OrdersCanceled) -> None:
         """Keep what a copy of the request must get again."""
-        account = self.orders.of_session(answer.owner)
+        account = self.orders.of_event(answer)
         if account is None or answer.owner != web_session(account.name):
             return
         is_named = isinstance(answer, OrdersCanceled) or is_of_a_named_change(answer.memo)
@@ -433,7 +434,7 @@ class Journal:
 
     def _take_pending_cancel(self, seq: int, time_ns: int, event: Event) -> None:
         """Mark the order, and keep what shows that a mass cancel has counted it."""
-        account = self.orders.of_session(event[1])
+        account = self.orders.of_event(event)
         if account is None:
             return
         self._rows += self.orders.note_pending_cancel(seq, time_ns, decode(event))

@@ -233,7 +233,7 @@ class WebOrderEntry:
                     if request.answered_ns is not None:
                         self._complete(request)
             except Exception as error:
-                self.journal.doubt(self.journal.orders.name_of(event[1]), seq, error)
+                self.journal.doubt(self.journal.orders.whose(event), seq, error)
         self.journal.passed(batch.last_event_seq)
         if changes:
             for listener in self.on_changes:

@@ -74,6 +74,11 @@ _TERMS: Final = {
     kind: EVENT_TYPES[kind].tuple_class._fields.index("terms") for kind in (*ORDER_EVENTS, LISTED)
 }
 _LINK: Final = {kind: EVENT_TYPES[kind].tuple_class._fields.index("link") for kind in _TERMS}
+_ACCOUNT: Final = {
+    int(kind): row.tuple_class._fields.index("account")
+    for kind, row in EVENT_TYPES.items()
+    if "account" in row.tuple_class._fields
+}
 _MEMO: Final = OrderAccepted._fields.index("memo")
 _PRICE: Final = OrderAccepted._fields.index("price")
 _LAST_QTY: Final = OrderExecuted._fields.index("last_qty")
@@ -218,17 +223,18 @@ class Orders:
         """`stored` finds a closed order that `forget_closed` has removed from memory, and `load` an
         account that is not in memory."""
         self.accounts: dict[str, Account] = _Accounts(load)
-        self.client_sessions: dict[str, str] = {}
-        """The account of each FIX and OUCH session that is followed."""
+        self.client_sessions: dict[str, set[str]] = {}
+        """The FIX and OUCH sessions that are followed, each with the accounts for which it is."""
         self._clients_of: dict[str, list[str]] = {}
         self._stored = stored
         self._closed: dict[int, Order] = {}
 
     def add_sessions(self, account: str, sessions: Iterable[str]) -> bool:
         """Take the events of these sessions from now on. Return whether any of them is new."""
-        new = [session for session in sessions if self.name_of(session) != account]
+        known = set(self.sessions_of(account))
+        new = [session for session in sessions if session not in known]
         for session in new:
-            self.client_sessions[session] = account
+            self.client_sessions.setdefault(session, set()).add(account)
             self._clients_of.setdefault(account, []).append(session)
         return bool(new)
 
@@ -237,13 +243,25 @@ class Orders:
         return [web_session(account), *self._clients_of.get(account, ())]
 
     def name_of(self, session: str) -> str:
-        """The account of a web session or of another session that is followed; otherwise ""."""
-        name = self.client_sessions.get(session)
-        return name or (session[len(_WEB) :] if session.startswith(_WEB) else "")
+        """The account of a web session; otherwise ""."""
+        is_web = session.startswith(_WEB) and session not in self.client_sessions
+        return session[len(_WEB) :] if is_web else ""
 
-    def of_session(self, session: str) -> Account | None:
-        """The account for an event of this session; None if the event is ignored."""
-        if not (name := self.name_of(session)):
+    def whose(self, event: Event) -> str:
+        """The name of the account that an event concerns; "" if the event is ignored. A FIX session
+        may trade for several accounts, so each of its events must name one that is followed."""
+        followed = self.client_sessions.get(event[1])
+        if followed is None:
+            return self.name_of(event[1])
+        if event[0] == REJECTED and event[_REJECT_REASON] == RejectReason.UNKNOWN_ACCOUNT:
+            name = OrderRejected(*event).limit  # the account of a session that has only one
+        else:
+            name = event[_ACCOUNT[event[0]]] if event[0] in _ACCOUNT else ""
+        return str(name) if name in followed else ""
+
+    def of_event(self, event: Event) -> Account | None:
+        """The account that an event concerns; None if the event is ignored."""
+        if not (name := self.whose(event)):
             return None
         account = self.accounts[name]
         account.is_used = True
@@ -265,7 +283,7 @@ class Orders:
         None if it changes no order of these accounts."""
         (kind, session, name, key, _, symbol, side, order_type, tif, quantity, price, cum_qty,
          leaves_qty, cum_value, status) = event[:15]  # fmt: skip
-        account = self.of_session(session)
+        account = self.of_event(event)
         if account is None:
             return None
         before, reason = None, 0
@@ -334,15 +352,18 @@ class Orders:
 
     def note_pending_cancel(self, seq: int, time_ns: int, pending: CancelPending) -> list[Change]:
         """Mark an open order whose cancel waits for other venues."""
-        open_orders = self.accounts[self.name_of(pending.owner)].open_orders
+        open_orders = self.accounts[self.whose(pending)].open_orders
         if (before := open_orders.get(pending.order_id)) is None:
             return []
         order = open_orders[before.key] = replace(before, is_canceling=True)
         return [Change(seq, time_ns, (), order, before)]
 
-    def close_unlisted(self, seq: int, time_ns: int, session: str, keys: set[int]) -> list[Change]:
-        """Close the open orders of a session that are not among `keys`, the exchange's list."""
-        open_orders, changes = self.accounts[self.name_of(session)].open_orders, []
+    def close_unlisted(
+        self, seq: int, time_ns: int, account: str, session: str, keys: set[int]
+    ) -> list[Change]:
+        """Close an account's open orders in a session that are not among `keys`, the exchange's
+        list."""
+        open_orders, changes = self.accounts[account].open_orders, []
         for before in list(open_orders.values()):
             if before.session == session and before.key not in keys:
                 order = self._closed[before.key] = replace(

@@ -3,6 +3,8 @@ does not depend on the number of users."""
 
 from __future__ import annotations
 
+from functools import partial
+from itertools import chain
 from typing import Any
 
 from replicated_exchange.oms.events.users import TO_OPERATIONS_PAGES, TO_WEB_GATEWAYS
@@ -66,7 +68,13 @@ def shown_sessions(state: ExchangeState, owner: str) -> Steps[list[tuple[str, st
     if owner != TO_WEB_GATEWAYS or not (state.is_loaded and state.rules.describes_first_users):
         raise ValueError("only a web gateway asks this, under rules 6 or later")
     rows = yield from mapped(lambda one: (one.name, one.account.account), state.client_sessions)
-    return [row for row in rows if web_session(row[1]) in state.sessions_of[row[1]]]
+    further = yield from mapped(partial(_sessions_with_mandate, state), list(state.mandated))
+    rows += chain.from_iterable(further)
+    return [row for row in rows if web_session(row[1]) in state.sessions_of.get(row[1], ())]
+
+
+def _sessions_with_mandate(state: ExchangeState, account: str) -> list[tuple[str, str]]:
+    return [(each.name, account) for each in state.mandated[account]]
 
 
 def _page_of(names: list[str], first: int) -> tuple[list[str], int]:
