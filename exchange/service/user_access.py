@@ -60,6 +60,7 @@ class UserAccess(ServiceAccess):
         | {"children", "venue_fills", "officers", "signup", "used_ids", "use_of_ids"}
         | {
             "credentials",
+            "has_mandate",
             "shown_sessions",
             "messages",
             "customer",

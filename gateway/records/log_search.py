@@ -24,7 +24,13 @@ from replicated_exchange.gateway.records.rows import (
     step_row,
     trade_row,
 )
-from replicated_exchange.oms.events import EventKind, OrderExecuted, OrdStatus, SystemEventCode
+from replicated_exchange.oms.events import (
+    EventKind,
+    OrderExecuted,
+    OrdStatus,
+    RejectReason,
+    SystemEventCode,
+)
 from replicated_exchange.oms.events.table import decode
 from replicated_exchange.oms.queries import catalog
 from replicated_exchange.oms.settlement_dates import BUST_DAYS
@@ -170,13 +176,14 @@ class LogSearch:
         present = await self._present(members, order_id, name)
         found, named = Found([]), [*present] if name else [order_id]
         if name:
-            found = await self._named(sessions, name)
+            found = await self._named(sessions, members.account, name)
             named += [row["order_id"] for row in found.rows if row["order_id"]]
         order_ids = sorted(set(named), reverse=True)
         rows = [row for row in found.rows if not row["order_id"]]
         for each in order_ids[:ORDERS_MAX]:
             row = await self._with_history(each, present.get(each))
-            if row is not None and (sessions is None or row["session"] in sessions):
+            is_wanted = row is not None and members.account in ("", row["account"])
+            if row and is_wanted and (sessions is None or row["session"] in sessions):
                 rows.append(row)
         rows.sort(key=lambda row: -row["history"][0]["event_seq"] if row["history"] else 0)
         has_more = found.next or len(order_ids) > ORDERS_MAX or len(rows) > ORDERS_MAX
@@ -188,7 +195,7 @@ class LogSearch:
         _, known = await catalog.KNOWN_ORDERS.read(self._nodes.ask, *members, order_id, name)
         return {each.order_id: each for each in map(decode, known)}
 
-    async def _named(self, sessions: frozenset[str] | None, name: str) -> Found:
+    async def _named(self, sessions: frozenset[str] | None, account: str, name: str) -> Found:
         """A row for each event that gave this name to an order. Rejections are complete rows."""
         owners = ("", *sessions) if sessions is not None and len(sessions) <= _OWNERS_MAX else None
         reader = self._readers(owners=owners, kinds=(*_NAMING, EventKind.SYSTEM_EVENT))
@@ -200,7 +207,7 @@ class LogSearch:
                     if event.kind == EventKind.SYSTEM_EVENT:
                         if rows and _starts_day(event):
                             return Found(rows, 0, reached_ns)
-                    elif event.cl_ord_id == name and (sessions is None or event.owner in sessions):
+                    elif event.cl_ord_id == name and _is_of(event, sessions, account):
                         history = [step_row(seq, reached_ns, event)]
                         whole = {"history": history, "is_history_whole": True}
                         rows.append(order_row(event) | whole)
@@ -346,5 +353,14 @@ def _fits(
         query.symbol in ("", sides[0].symbol)
         and query.match_number in (0, sides[0].match_number)
         and time_ns < query.to_ns
-        and (sessions is None or any(side.owner in sessions for side in sides))
+        and any(_is_of(side, sessions, query.members.account) for side in sides)
     )
+
+
+def _is_of(event: Any, sessions: Collection[str] | None, account: str) -> bool:
+    """Whether an order's event is of one of these sessions, and of this account ("": any). The
+    rejection of an account that a session may not use belongs to the session."""
+    is_rejection = event.kind == EventKind.ORDER_REJECTED
+    is_foreign = is_rejection and event.reason == RejectReason.UNKNOWN_ACCOUNT
+    is_of_account = not (account and event.account) or event.account == account or is_foreign
+    return is_of_account and (sessions is None or event.owner in sessions)

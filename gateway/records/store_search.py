@@ -130,6 +130,7 @@ class StoreSearch(LogSearch):
             sessions=None if sessions is None else sorted(sessions),
             most=ORDERS_MAX + 1,
             most_steps=log_search.STEPS_MAX,
+            account=members.account,
         )
         if stored is None or not (self._store_suffices or self._store_is_older):
             return await super().orders(members, order_id, name)

@@ -114,6 +114,7 @@ ACCOUNT_SESSIONS: Query[answers.Sessions, str] = Query(
 SESSION_ACCOUNTS: Query[Sequence[tuple[str, str]], str, *Names] = Query(
     "session_accounts", Where.HOME
 )
+HAS_MANDATE: Query[bool, str, str, str] = Query("has_mandate", Where.HOME)
 SHOWN_SESSIONS: Query[Sequence[tuple[str, str]], str] = Query("shown_sessions", Where.HOME)
 ROUTING: Query[answers.Routing, str] = Query("routing", Where.EACH, sums.ROUTING)
 CHILDREN: Query[Sequence[answers.Child], str, int] = Query("children", Where.EACH, sums.first_set)

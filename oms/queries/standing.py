@@ -48,6 +48,12 @@ def session_accounts(state: ExchangeState, sessions: str, *names: str) -> list[t
     return [(session.name, session.account.account) for session in found]
 
 
+def has_mandate(state: ExchangeState, sessions: str, name: str, account: str) -> bool:
+    """Whether a session trades for a further account, or has done so. `sessions` is "*"."""
+    _check_all(sessions)
+    return any(each.name == name for each in state.mandated.get(account, ()))
+
+
 def live_instruments(state: ExchangeState, *symbols: str) -> list[str]:
     """Those of these instruments that are listed, and neither delisted, merged nor expired."""
     return [one for one in _bounded(symbols) if one in state.listings and one not in state.ended]

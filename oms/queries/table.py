@@ -71,6 +71,7 @@ from replicated_exchange.oms.queries.signup import (
 )
 from replicated_exchange.oms.queries.standing import (
     active_users,
+    has_mandate,
     live_instruments,
     officers,
     session_accounts,
@@ -116,6 +117,7 @@ QUERIES: Final[dict[str, Callable[..., Any]]] = dict(
         catalog.HAS_CUSTOMERS.answered_by(has_customers),
         catalog.WEB_GATEWAYS.answered_by(web_gateways),
         catalog.SESSION_ACCOUNTS.answered_by(session_accounts),
+        catalog.HAS_MANDATE.answered_by(has_mandate),
         catalog.LIVE_INSTRUMENTS.answered_by(live_instruments),
         catalog.RANKING.answered_by(round_for_teams),
         catalog.RANKED_CODE.answered_by(ranked_code),

@@ -80,7 +80,11 @@ class Bridge(Consumer):
             )
         bookmark, records = self._continuation(stored or Bookmark(history.exchange_id), history)
         self._recorder = Recorder(
-            broker.limits, self._nodes.symbols, bookmark.first_side, self._nodes.account_of
+            broker.limits,
+            self._nodes.symbols,
+            bookmark.first_side,
+            self._nodes.account_of,
+            self._nodes.has_mandate,
         )
         self._commit(records, replace(bookmark, bridge=self._id))
         if stored and (old := stored.cursor) and (new := bookmark.cursor) and old != new:

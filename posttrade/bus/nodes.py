@@ -74,6 +74,13 @@ class Nodes:
             ) from None
         return str(rows[0][1]) if rows else ""
 
+    def has_mandate(self, session: str, account: str) -> bool:
+        """Whether a session trades for a further account, or has done so."""
+        try:
+            return _run(catalog.HAS_MANDATE.read(self._reader.ask, "*", session, account))[1]
+        except ValueError:  # a node of release 1652e47a, whose sessions have one account
+            return False
+
 
 def _run(question: Coroutine[Any, Any, _Answer]) -> _Answer:
     try:

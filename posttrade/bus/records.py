@@ -109,7 +109,8 @@ class Recorder:
 
     `limits` has the bytes that each topic admits in a record. `load_symbols` returns the symbol of
     every stock locate; it is called only if the batches lack an instrument's InstrumentAdded.
-    `load_account` returns the account of a session, or ""; it is called for rejections.
+    `load_account` returns the account of a session, or ""; it is called for rejections, and so
+    is `has_mandate`, which says whether a session has ever traded for a further account.
     """
 
     def __init__(
@@ -118,6 +119,7 @@ class Recorder:
         load_symbols: Callable[[], Mapping[int, str]],
         first_side: FirstSide | None = None,
         load_account: Callable[[str], str] = lambda session: "",
+        has_mandate: Callable[[str, str], bool] = lambda session, account: False,
     ) -> None:
         self.first_side = first_side
         self._room = {topic: limit - OVERHEAD_BYTES for topic, limit in limits.items()}
@@ -126,6 +128,8 @@ class Recorder:
         self._has_loaded = False
         self._load_account = load_account
         self._accounts: dict[str, str] = {}
+        self._has_mandate = has_mandate
+        self._mandates: set[tuple[str, str]] = set()
         self._records: list[Record] = []
         self._steps: dict[int, list[tuple[Topic, str, _Step]]] = {kind: [] for kind in KINDS}
         for topic, types in RECORDS.items():
@@ -204,6 +208,7 @@ class Recorder:
             if row.kind == _RESTORED:  # the stock locates of lost listings are used again
                 self._symbols, self._has_loaded = {}, False
                 self._accounts.clear()
+                self._mandates.clear()
             return ""
 
         if "account" in fields:
@@ -219,7 +224,17 @@ class Recorder:
         if value["reason"] == "unknown_session" or (value["order_id"] and value["account"]):
             return
         if account := self._accounts.get(session) or self._load_account(session):
-            value["account"] = self._accounts[session] = account
+            self._accounts[session] = account
+            is_further = (
+                value["account"] not in ("", account) and value["reason"] != "unknown_account"
+            )
+            if not (is_further and self._may_use(session, value["account"])):
+                value["account"] = account
+
+    def _may_use(self, session: str, account: str) -> bool:
+        if (session, account) not in self._mandates and self._has_mandate(session, account):
+            self._mandates.add((session, account))
+        return (session, account) in self._mandates
 
     def _symbol(self, locate: int) -> str:
         if locate not in self._symbols and not self._has_loaded:

@@ -113,7 +113,7 @@ def answer(
                 yield store.state._replace(carry="")._asdict() | {"gaps": store.gaps()}
                 if "selection" in values:
                     asked = Selection(*values["selection"])
-                    account = asked.account or store.account_of(asked.session)
+                    account = asked.account or store.only_account_of(asked.session)
                     values["selection"] = asked._replace(account=account)
                 yield from QUESTIONS[question](store, **values)
                 return

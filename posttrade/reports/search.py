@@ -63,7 +63,7 @@ def found_trades(
             members.equal(firm="" if selection.account else selection.firm)
         else:
             members.one_of("session", sessions)
-            if not selection.account and all(accounts := set(map(store.account_of, sessions))):
+            if not selection.account and all(accounts := set(map(store.only_account_of, sessions))):
                 members.one_of("account", sorted(accounts))
     low, top = match_number, match_number + 1 if match_number else NEVER_NS
     if selection.from_ns:
@@ -144,39 +144,44 @@ def found_orders(
     sessions: Sequence[str] | None,
     most: int,
     most_steps: int,
+    account: str = "",
 ) -> Iterator[Fields]:
     """The orders with these numbers, and up to `most` that got this name on the latest trading day
     on which it was used. Each has the fields of its `latest` event, those of its first `steps`,
-    `is_whole`, and the event that ended its last day. `sessions` None selects all."""
+    `is_whole`, and the event that ended its last day. `sessions` None and `account` "" select
+    all."""
     wanted = None if sessions is None else frozenset(sessions)
-    named = _named(store, storable(name), wanted, most) if name else []
+    named = _named(store, storable(name), wanted, account, most) if name else []
     copies: set[int] = set()
     for order_id in sorted({*order_ids, *named}, reverse=True):  # rejections come last
-        sql = "SELECT day, session, is_whole, last_time_ns FROM orders WHERE order_id = ?"
-        head = store.one(sql, (order_id,))
+        where = Where().add("order_id = ?", order_id).equal(account=account)
+        sql = f"SELECT day, session, is_whole, last_time_ns FROM orders WHERE {where}"
+        head = store.one(sql, where.parameters)
         if head is not None and (wanted is None or head[1] in wanted) and -order_id not in copies:
             order = _with_steps(store, order_id, head, most_steps)
             copies.update(step["event_seq"] for step in order["steps"])
             yield order
 
 
-def _named(store: Store, name: str, sessions: Collection[str] | None, most: int) -> list[int]:
+def _named(
+    store: Store, name: str, sessions: Collection[str] | None, account: str, most: int
+) -> list[int]:
     entered = (
-        "SELECT event_seq, order_id, session FROM orders WHERE day IN (SELECT day FROM days) "
-        "AND first_cl_ord_id = ?"
+        "SELECT event_seq, order_id, session, account FROM orders "
+        "WHERE day IN (SELECT day FROM days) AND first_cl_ord_id = ?"
     )
     renamed = (
-        "SELECT e.event_seq, order_id, session FROM order_events AS e JOIN orders USING (order_id) "
-        "WHERE e.kind = 4 AND e.cl_ord_id = ?"
+        "SELECT e.event_seq, order_id, session, orders.account FROM order_events AS e "
+        "JOIN orders USING (order_id) WHERE e.kind = 4 AND e.cl_ord_id = ?"
     )
     closed = "SELECT event_seq FROM instrument_days WHERE event_seq < ? ORDER BY event_seq DESC"
     found: list[int] = []
     day_seq = 0
     sql = f"{entered} UNION ALL {renamed} ORDER BY 1 DESC"
-    for seq, order_id, session in store.rows(sql, (name, name)):
+    for seq, order_id, session, its_account in store.rows(sql, (name, name)):
         if seq < day_seq or len(found) == most:
             break
-        if sessions is None or session in sessions:
+        if (sessions is None or session in sessions) and account in ("", its_account):
             day_seq = day_seq if found else store.number(f"{closed} LIMIT 1", seq)
             found.append(order_id)
     return found

@@ -139,8 +139,14 @@ class Store:
         to skip partitions. In SQLite it would only make a worse index look better."""
         return f"{column} {comparison} {day:d}" if self._has_partitions else "1 = 1"
 
+    def only_account_of(self, session: str) -> str:
+        """The indexes are by account. "" if the session has had several, or if they are unknown."""
+        sql = "SELECT 1 FROM mandates WHERE session = ? LIMIT 1"
+        has_further = self.database.has_table("mandates") and self.one(sql, (storable(session),))
+        return "" if has_further else self.account_of(session)
+
     def account_of(self, session: str) -> str:
-        """The indexes are by account. "" if the store started after the session was defined."""
+        """A session's own account; "" if the store started after the session was defined."""
         sql = "SELECT account FROM sessions WHERE session = ? LIMIT 1"
         return str((self.one(sql, (storable(session),)) or ("",))[0])
 

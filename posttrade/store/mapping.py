@@ -140,7 +140,9 @@ class Memory:
 
     firms: dict[str, str] = field(default_factory=dict)
     accounts: dict[str, str] = field(default_factory=dict)
-    """The account of each session."""
+    """The own account of each session."""
+    mandates: set[tuple[str, str]] = field(default_factory=set)
+    """(session, account) for each further account that a session trades for."""
     logons: dict[str, tuple[str, str]] = field(default_factory=dict)
     """The gateway and the source address of each session."""
     first_day: int = 0
@@ -426,7 +428,9 @@ class Mapper:
         why = order.reason, detail(order.found, order.limit) + failed
         self._add(tables.ORDER_EVENTS, *at, -seq, order.kind, *names, *state, 0, "", *why, terms)
         # The event has the account that the client has sent: perhaps none, or that of another.
-        account = self.memory.accounts.get(order.owner, order.account)
+        account = order.account
+        if (order.owner, account) not in self.memory.mandates:
+            account = self.memory.accounts.get(order.owner, account)
         whose = order.owner, self._firms.get(account, ""), account
         head = _safe(-seq, day, seq, time_ns, *whose, order.symbol, name)
         origin = self._origin(order.owner, order.cl_ord_id, order.memo)
@@ -612,6 +616,12 @@ class Mapper:
             self.memory.accounts[session] = account
             self._add(tables.SESSIONS, *at, session, account)
 
+    def _mandates_changed(self, at: Row, event: e.MandatesStarted | e.MandatesEnded) -> None:
+        is_active, mandates = event.kind == EventKind.MANDATES_STARTED, self.memory.mandates
+        for session, account in event.mandates:
+            (mandates.add if is_active else mandates.discard)((session, account))
+            self._add(tables.MANDATES, *at, session, account, int(is_active))
+
     def _session_opened(self, at: Row, event: e.SessionOpened) -> None:
         logon = storable(event.gateway_id), storable(event.address)
         self.memory.logons[event.owner] = logon
@@ -682,6 +692,8 @@ _OTHERS: Final[dict[int, Callable[[Mapper, Row, Any], None]]] = {
     EventKind.CLEARING_NOTED: Mapper._clearing_noted,
     EventKind.ACCOUNTS_DEFINED: Mapper._accounts_defined,
     EventKind.SESSIONS_DEFINED: Mapper._sessions_defined,
+    EventKind.MANDATES_STARTED: Mapper._mandates_changed,
+    EventKind.MANDATES_ENDED: Mapper._mandates_changed,
     EventKind.SESSION_OPENED: Mapper._session_opened,
     EventKind.MARK_RULES_SET: Mapper._mark_rules_set,
     EventKind.CLOSING_PRICES_STATED: Mapper._closing_prices_stated,

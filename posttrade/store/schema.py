@@ -203,7 +203,10 @@ REQUEST_PARTIES: Final = _table(
 MOVED_CASH: Final = _table(
     "moved_cash", "event_seq day time_ns account amount", "account event_seq"
 )
-OF_NO_VERSION: Final = (GAPS, ZONES, CLOSING_PRICES, REQUEST_PARTIES, MOVED_CASH)
+MANDATES: Final = _table(
+    "mandates", "event_seq day time_ns session account is_active", "session account event_seq"
+)
+OF_NO_VERSION: Final = (GAPS, ZONES, CLOSING_PRICES, REQUEST_PARTIES, MOVED_CASH, MANDATES)
 UNKNOWN_STATUS: Final = -1
 """The `ord_status` of an order that has ended in a gap."""
 
@@ -215,7 +218,7 @@ OF_EVENTS: Final = (
     *(ORDER_DAYS, EPOCHS, SESSIONS, MARK_RULES),
     *_OF_VERSION_2,
     *_OF_VERSION_3,
-    *(ROUTES, ALLOCATIONS, GAPS, CLOSING_PRICES, REQUEST_PARTIES, MOVED_CASH),
+    *(ROUTES, ALLOCATIONS, GAPS, CLOSING_PRICES, REQUEST_PARTIES, MOVED_CASH, MANDATES),
 )
 """The tables whose rows come from events. Each has the column event_seq."""
 TABLES: Final = (STORE, CODES, ZONES, *OF_EVENTS)

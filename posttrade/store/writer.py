@@ -241,6 +241,10 @@ def memory_in(database: Database, carry: Carry) -> Memory:
     firms = database.rows("SELECT account, firm FROM account_history ORDER BY account, event_seq")
     memory = Memory(dict(firms), carry=carry)
     memory.accounts.update(database.rows("SELECT session, account FROM sessions"))
+    for session, account, is_active in database.rows(
+        "SELECT session, account, is_active FROM mandates ORDER BY session, account, event_seq"
+    ):
+        (memory.mandates.add if is_active else memory.mandates.discard)((session, account))
     for session, gateway, address in database.rows(
         "SELECT session, gateway, source_address FROM logons WHERE (session, event_seq) IN "
         "(SELECT session, max(event_seq) FROM logons GROUP BY session)"

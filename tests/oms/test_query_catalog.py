@@ -42,6 +42,7 @@ def special_values(account):
         **dict.fromkeys(("ranked_code", "code_ranking"), (TO_WEB_GATEWAYS, account)),
         "customers": ("", "", 0, "newest"),
         "session_accounts": ("*", "S1"),
+        "has_mandate": ("*", "S1", account),
         "session": ("S1",),
         "entry_status": ("S1", "AAPL"),
         "positions": (account, 0),

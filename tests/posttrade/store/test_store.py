@@ -420,6 +420,7 @@ def test_a_store_of_version_1_gets_the_later_tables(new_store):
             "DROP TABLE closing_prices",
             "DROP TABLE request_parties",
             "DROP TABLE moved_cash",
+            "DROP TABLE mandates",
             "DROP TABLE executions",  # it is empty, and the lowest SQLite cannot drop a column
             *(e for e in schema.MIGRATIONS[0](database.dialect) if " executions " in e),
             "UPDATE store SET version = 1",
