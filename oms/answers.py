@@ -437,6 +437,8 @@ class Busts(TypedDict):
 class Session(TypedDict):
     session: str
     account: str
+    accounts: NotRequired[Sequence[str]]
+    """The list of its further accounts, if it has one."""
     firm: str
     status: str
     is_open: bool

@@ -95,9 +95,10 @@ def replace_numbered_order(state: ExchangeState, command: Command) -> list[Event
     kind: OrderKind | None = None
     terms: Terms | None = None
     ends_because = 0
-    if refused is None and not session.takes_orders:
+    mandate = session.mandate_for(order.account)
+    if refused is None and (mandate.statuses or not session.takes_orders):
         more = quantity - order.quantity
-        refused = refusal_of_session(state, session, session, order.symbol, order.side, more)
+        refused = refusal_of_session(state, session, mandate, order.symbol, order.side, more)
         is_disk = refused is not None and refused[0] == RejectReason.DISK_NEARLY_FULL
         if is_disk and only_reduces(order, quantity, price, None):
             refused = None

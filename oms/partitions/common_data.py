@@ -244,9 +244,8 @@ def read_account(state: ExchangeState, target: int, name: str) -> CommonAccount:
     )
 
 
-def _account_to_send(state: ExchangeState, target: int, name: str) -> Any:
+def _account_to_send(common: CommonAccount) -> tuple[Any, ...]:
     """Programs of release 1652e47a fail on `account_lists`, which is empty beside them."""
-    common = read_account(state, target, name)
     return common if common.account_lists else common[:-1]
 
 
@@ -403,7 +402,14 @@ def _take_role(state: ExchangeState, source: int, name: str, role: _Role) -> lis
 COMMON: Final = (
     Messages(Topic.RULES, CommonRules, read_rules, _take_rules, is_of_home=True),
     Messages(Topic.FIRM, CommonFirm, read_firm, _take_firm, is_of_home=True),
-    Messages(Topic.ACCOUNT, CommonAccount, _account_to_send, _take_account, is_of_home=True),
+    Messages(
+        Topic.ACCOUNT,
+        CommonAccount,
+        read_account,
+        _take_account,
+        is_of_home=True,
+        to_send=_account_to_send,
+    ),
     Messages(Topic.USER, CommonUser, read_user, _take_user, is_of_home=True),
     Messages(Topic.ROLE, _Role, read_role, _take_role, is_of_home=True),
 )

@@ -40,9 +40,11 @@ class Messages(Generic[T]):
     """Makes this partition follow the value. It may raise NotNow after some of its events."""
     is_of_home: bool = False
     """Whether only home sends it."""
+    to_send: Callable[[T], Any] = lambda value: value
+    """Leaves out the unused fields that an earlier release does not know."""
 
     def packed(self, state: ExchangeState, target: int, name: str) -> bytes:
-        return _encode(self.read(state, target, name))
+        return _encode(self.to_send(self.read(state, target, name)))
 
     def unpacked(self, data: bytes) -> T:
         """Raises ValueError for bytes that no partition sends."""

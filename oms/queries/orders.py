@@ -180,7 +180,7 @@ def session_facts(state: ExchangeState, name: str) -> answers.Session | None:
         return None
     account = session.account
     status, _ = state.statuses.strictest(account.firm, account.account, name, "")
-    return {
+    facts: answers.Session = {
         "session": name,
         "account": account.account,
         "firm": account.firm,
@@ -192,10 +192,16 @@ def session_facts(state: ExchangeState, name: str) -> answers.Session | None:
         "order_entry_enabled": session.order_entry_enabled,
         "open_orders": len(session.open_orders),
     }
+    if session.account_list:
+        facts["accounts"] = [*session.account_list]
+    return facts
 
 
 def sessions_of_account(state: ExchangeState, account: str) -> answers.Sessions:
     """The first sessions of an account, and their total number."""
     names = state.sessions_trading_for(account)
-    rows = [session_facts(state, name) for name in names[:SESSIONS_OF_ACCOUNT_MAX]]
-    return {"total": len(names), "sessions": [each for each in rows if each]}
+    rows = [*filter(None, (session_facts(state, name) for name in names[:SESSIONS_OF_ACCOUNT_MAX]))]
+    for row in rows:
+        row.pop("accounts", None)
+        row["open_orders"] = state.sessions[row["session"]].count_of(account)
+    return {"total": len(names), "sessions": rows}

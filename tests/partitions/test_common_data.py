@@ -28,6 +28,7 @@ CHANGES = [
     (Kind.SET_FEES, (), (("gold", 2, False, 3_000, 0),), (("ANN", "gold"),), True),
     (Kind.SET_FEES, (), (("gold", 2, False, 4_000, 0),), (("BOB", "gold"),), False),
     (Kind.ADD_REFERENCE_DATA, (), (("CAT", "G", 10, 10**9),), (("S9", "CAT"),)),
+    (Kind.SET_SESSION_ACCOUNTS, "ANN", ("*",)),
     (Kind.MOVE_ACCOUNT, "BOB", "H", True),
     (Kind.REMOVE_SESSIONS, ("S9",)),
     (Kind.SET_KYC_STATES, (("CAT", 5),)),

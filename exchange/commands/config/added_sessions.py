@@ -20,7 +20,12 @@ from replicated_exchange.exchange.commands.config.apply import (
     let_gateways_serve,
     present_configuration,
 )
-from replicated_exchange.exchange.commands.nodes import end_if_waiting, held_configuration
+from replicated_exchange.exchange.commands.nodes import (
+    act,
+    end_if_waiting,
+    held_configuration,
+    proposals_in,
+)
 from replicated_exchange.exchange.commands.options import Failed, acting_verb, confirm, yes_option
 from replicated_exchange.exchange.commands.users.sessions import (
     check_reloaded,
@@ -29,6 +34,7 @@ from replicated_exchange.exchange.commands.users.sessions import (
 )
 from replicated_exchange.exchange.config import added_sessions
 from replicated_exchange.exchange.config.added_sessions import Added
+from replicated_exchange.exchange.config.differences import other_session_accounts
 from replicated_exchange.exchange.config.exposure import findings
 from replicated_exchange.exchange.config.file import (
     FILE_NAME,
@@ -42,6 +48,7 @@ from replicated_exchange.exchange.config.process_table import DROP_COPY, FIX
 from replicated_exchange.exchange.output import report, say
 from replicated_exchange.exchange.volumes import check_present
 from replicated_exchange.gateway.fix.session_layer.settings import FixSessionSettings
+from replicated_exchange.oms.commands import CommandKind, SetSessionAccounts
 from replicated_exchange.oms.price import format_exactly
 from replicated_exchange.oms.state.reference_data import Account
 from replicated_exchange.oms.state.users import web_session
@@ -51,9 +58,15 @@ _PASSWORD_LENGTH: Final = 20
 
 @acting_verb(sessions, "add", "exchange sessions add BANZAI")
 @click.argument("comp_id")
-@click.option("--account", help="The account of its orders.  [default: COMP_ID]")
+@click.option("--account", help="The account of its orders without Account(1).  [default: COMP_ID]")
 @click.option("--firm", help="The firm of a new account.  [default: the account's name]")
-def add(config: Config, comp_id: str, account: str | None, firm: str | None) -> None:
+@click.option(
+    "--accounts",
+    metavar="A,B",
+    default="",
+    help="Further accounts of its firm that its orders may name in Account(1), or '*' for all.",
+)
+def add(config: Config, comp_id: str, account: str | None, firm: str | None, accounts: str) -> None:
     """Add a FIX session, and its account, while others trade.
 
     COMP_ID is the client's SenderCompID(49). The client can log on at once. A new account is a
@@ -82,17 +95,29 @@ def add(config: Config, comp_id: str, account: str | None, firm: str | None) -> 
     if written is not None and firm not in (None, written.firm):
         raise Failed(f"{account} belongs to {written.firm}: leave out --firm")
 
-    session, password = {"comp_id": comp_id, "account": account}, None
+    session: dict[str, Any] = {"comp_id": comp_id, "account": account}
+    password, further = None, [each.strip() for each in accounts.split(",")] if accounts else []
+    if further:
+        session["accounts"] = further
+    if (
+        comp_id in config.sessions
+        and set(further) != set(config.session_accounts.get(comp_id, ()))
+        and further
+    ):
+        raise Failed(
+            f"there is a session {comp_id} already, with other accounts: choose another name"
+        )
     is_listed = account in config.by_name("accounts")
-    accounts = () if is_listed else (_account_table(account, firm or account, known),)
+    tables = () if is_listed else (_account_table(account, firm or account, known),)
+    tables += _tables_of_unlisted(config, [each for each in further if each != account])
     now = config
     if comp_id not in config.sessions:
-        now = load(config.source, before.joined(Added(accounts, (session,))))
+        now = load(config.source, before.joined(Added(tables, (session,))))
         if _needs_password(config, now):
             letters = string.ascii_letters + string.digits
             password = "".join(system.chance().choice(letters) for _ in range(_PASSWORD_LENGTH))
             session["password_hash"] = str(hash_password(password, is_caseless=False))
-        _write(config, before.joined(Added(accounts, (session,))))
+        _write(config, before.joined(Added(tables, (session,))))
         now = load(config.source)
 
     with _naming_password(password):
@@ -107,7 +132,12 @@ def add(config: Config, comp_id: str, account: str | None, firm: str | None) -> 
     }
     report(
         facts,
-        f"{comp_id} trades for {'the new house account' if known is None else 'account'} {account}",
+        f"{comp_id} trades for {'the new house account' if known is None else 'account'} {account}"
+        + (
+            f", and for {'all accounts of its firm' if further == ['*'] else ', '.join(further)}"
+            if further
+            else ""
+        ),
         f"log on at port {facts['port']} with SenderCompID {comp_id} and TargetCompID "
         f"{now.fix.comp_id}",
         *([f"its Password(554) is shown once: {password}"] if password else []),
@@ -198,6 +228,14 @@ def _naming_password(password: str | None) -> Iterator[None]:
         raise
 
 
+def _tables_of_unlisted(config: Config, names: list[str]) -> tuple[dict[str, Any], ...]:
+    """The tables of those of these accounts that only the running exchange has."""
+    unlisted = [each for each in names if each not in config.by_name("accounts")]
+    held = held_configuration(config, unlisted, of_leader=True) if unlisted else None
+    found = (each for each in (held.accounts if held else ()) if each.account in unlisted)
+    return tuple(_account_table(each.account, each.firm, each) for each in found)
+
+
 def _enter(config: Config, comp_id: str, *, is_new_account: bool) -> list[str]:
     """The steps of `exchange config apply` for one session, without other edits of the file."""
     _, accounts, definitions = reference_data(config.whole or config)
@@ -207,6 +245,10 @@ def _enter(config: Config, comp_id: str, *, is_new_account: bool) -> list[str]:
         "sessions": [r for r in definitions if r.session == comp_id and r not in held.sessions],
     }
     waiting = add_rows(config, [], **wanted)
+    for name, further in () if waiting else other_session_accounts(config, held):
+        if name == comp_id:
+            command = SetSessionAccounts(CommandKind.SET_SESSION_ACCOUNTS, name, further)
+            waiting += proposals_in(act(config, command))
     if config.tls.roles:
         waiting += let_gateways_serve(config, only={comp_id, web_session(account)})
     end_if_waiting(waiting, "; then type this command again")

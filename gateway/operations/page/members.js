@@ -238,6 +238,7 @@ function Session({ overview, mayAct, place: { name } }) {
     ${trades && html`
       <${Panel} title="At the nodes"><${Facts} facts=${[
         ["Account", html`<${Party} scope="account" name=${session.account} />`],
+        ["Further accounts", session.accounts?.[0] === "*" ? "all of the firm" : text(session.accounts)],
         ["Firm", html`<${Party} scope="firm" name=${session.firm} />`],
         ["Open at", session.is_open ? session.gateway_id : "no gateway"],
         ["Order entry", session.order_entry_enabled ? "enabled" : "disabled by the client"],
