@@ -180,17 +180,19 @@ class Store:
             Callable[[Any, int, bytes], None],
             Callable[[Any, int, bool], None],
             Callable[[Any, int, Any, Any, int], None],
+            Callable[[Any, Any, int, int, int, int], tuple[int, Any, Any] | None],
         ],
         /,
     ) -> None:
         """Carry out a msgpack array of commands and append their events. `bounds` is the result of
-        oms.compiled.core_bounds, and `calls` has three functions:
+        oms.compiled.core_bounds, and `calls` has four functions:
 
         `carry_out(events, event_seq, command)` gets each command that the core leaves to Python.
         `serve(events, event_seq, is_counted)` does the same for the oldest waiting command.
         `finish(events, place, session, listing, way)` ends a command after which a meter must be
         read, or its events count against the budget, or other orders of `listing` (else None) may
         take turns. Its events start at `place`.
+        The last one is oms.compiled.refusal_of_hold.
         """
 
     def sweep(
@@ -276,6 +278,13 @@ class Store:
     def find_closed(self, session: int, order_id: int, /) -> Any: ...
     def pop_closed(self, session: int, /) -> Any: ...
     def closed_count(self, session: int, /) -> int: ...
+    def note_expiry(self, order: Any, time_ns: int, /) -> None:
+        """Let an open order expire at this time, or with 0 at none."""
+
+    def next_expiry(self, time_ns: int, order_id: int, /) -> tuple[int, int, int] | None:
+        """(expire time, order_id, session) of the first order that expires behind this one."""
+
+    def expiry_count(self) -> int: ...
     def rest(self, pool: int, order: Any, /) -> None: ...
     def take_out(self, pool: int, order: Any, /) -> int: ...
     def lower(self, pool: int, order: Any, leaves_qty: int, /) -> None: ...

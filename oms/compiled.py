@@ -8,6 +8,7 @@ from typing import Final
 
 from replicated_exchange.matching.types import LIMIT, MARKET, TimeInForce, is_within, opposite_side
 from replicated_exchange.native.events import PackedEvents
+from replicated_exchange.oms.accounts.ledger import Position
 from replicated_exchange.oms.commands import Command, CommandKind
 from replicated_exchange.oms.events import (
     CancelRejected,
@@ -21,6 +22,9 @@ from replicated_exchange.oms.state.compact_books import CompactBook, CompactPool
 from replicated_exchange.oms.state.exchange_state import ExchangeState
 from replicated_exchange.oms.state.order_state import Order, SpecialOrder
 from replicated_exchange.oms.state.trading_state import COLLECTING, Listing
+from replicated_exchange.oms.trading.account_checks import refusal_of_more
+from replicated_exchange.oms.trading.margin_checks import refusal_of_margin
+from replicated_exchange.oms.trading.risk import Refusal
 
 _FREQUENT: Final = (
     *(CommandKind.ENTER_ORDER, CommandKind.REPLACE_ORDER, CommandKind.CANCEL_ORDER),
@@ -60,8 +64,8 @@ def few_pegs(state: ExchangeState) -> int:
 
 
 def is_ordinary(state: ExchangeState, command: Command, events: list[Event]) -> bool:
-    """Whether a command that has made these events was of a cheap kind. That must hold for all that
-    the compiled core carries out, and may not depend on whether it did."""
+    """Whether a command that has made these events was of a cheap kind. That may not depend on
+    whether the compiled core has carried it out, so native/src/rules/waiting.c has a copy."""
     if not command or command[0] not in _FREQUENT:
         return False
     if not events or (kind := events[0][0]) in (EventKind.ORDER_CANCELED, EventKind.ORDER_REDUCED):
@@ -73,9 +77,29 @@ def is_ordinary(state: ExchangeState, command: Command, events: list[Event]) -> 
     return order_type in (LIMIT, MARKET) and time_in_force in _FREQUENT_TIMES and not is_collected
 
 
+def refusal_of_hold(
+    state: ExchangeState, position: Position, side: int, shares: int, price: int, worst_price: int
+) -> Refusal | None:
+    """Why an account cannot hold a new order at this price. With None, `enter_order` must judge the
+    order: it may pass, or count for a limit on orders, or wait for the cash of another partition.
+    """
+    account, firm = position.account, position.account.firm
+    is_counted_out = (
+        account.order_count >= account.most_orders or firm.order_count >= firm.most_orders
+    )
+    if account.is_paced or is_counted_out or state.partitions.peers:
+        return None
+    refusal = refusal_of_more(state, position, side, shares, shares * price)
+    if refusal is None and account.tracks_margin:
+        loss = shares * position.loss_per_share(worst_price)
+        return refusal_of_margin(state, position, side, shares, shares * price, loss)
+    return refusal
+
+
 def trades_plainly(order: Order) -> bool:
-    """Whether the core can make the trades of an order. This also decides their cost without the
-    core, so it may not depend on how the order is stored."""
+    """Whether the trades of an order count as cheap, and the core may make them in a sweep that
+    Python leads. That also holds without the core, so it may not depend on how the order is stored.
+    """
     if type(order) is not Order:
         if type(order) is not SpecialOrder or order.has_minimum_qty:
             return False

@@ -15,7 +15,7 @@ from typing import Final
 from replicated_exchange import native
 from replicated_exchange.native.events import PackedEvents, count_of, pack, unpack
 from replicated_exchange.oms.commands import Command, CommandKind, ContinueWork
-from replicated_exchange.oms.compiled import core_bounds
+from replicated_exchange.oms.compiled import core_bounds, refusal_of_hold
 from replicated_exchange.oms.dispatch import Dispatcher
 from replicated_exchange.oms.events import Event
 from replicated_exchange.oms.handlers import (
@@ -156,7 +156,7 @@ class ExchangeStateMachine:
                 if state.quarantine.groups:
                     # The others stay with the core, or any rejection would hide a fault there.
                     commands = pack(state.quarantine.screened(unpack(commands)))
-                calls = self._carry_out_packed, self._serve_packed, self._finish
+                calls = self._carry_out_packed, self._serve_packed, self._finish, refusal_of_hold
                 store.apply(state, commands, events, first_event_seq, core_bounds(state), calls)
         finally:
             state.customers.wakes = False

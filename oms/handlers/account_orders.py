@@ -1,7 +1,7 @@
 """Commands for gateways that know an order only by its order_id, and a position not at all.
 
 Such a gateway may be behind the log, and several of them serve one session. The state machine
-therefore supplies everything that a request leaves out. These commands run in Python.
+therefore supplies everything that a request leaves out.
 """
 
 from __future__ import annotations

@@ -13,13 +13,14 @@ from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterable, Iterator, Mapping, MutableMapping, Sequence
 from dataclasses import dataclass
 from functools import partial
-from itertools import chain
+from itertools import chain, islice
 from typing import TYPE_CHECKING, Any, Final
 
+from replicated_exchange.oms.state.expiries import Expiries
 from replicated_exchange.oms.state.name_parts import NamesPart, unpack_names
 from replicated_exchange.oms.state.names import NAMES_NO_ORDER, Names, number_name
 from replicated_exchange.oms.state.open_orders import Window
-from replicated_exchange.oms.state.order_state import Order
+from replicated_exchange.oms.state.order_state import Order, SpecialOrder
 from replicated_exchange.oms.state.reference_data import Account
 from replicated_exchange.oms.state.sessions import Mandate, Session
 
@@ -200,6 +201,41 @@ class CompactClosedOrders(CompactOrders):
 
     def load_part(self, rows: bytes, last_number: int, load_order: Callable[[bytes], None]) -> int:
         return self._store.load_closed(self._session, rows, last_number, load_order)
+
+
+class CompactExpiries(Expiries):
+    """The store's index of expire times. It keeps no order from becoming a record."""
+
+    __slots__ = ("_store",)
+
+    def __init__(self, store: Store) -> None:
+        self._store = store
+
+    def remember(self, order: SpecialOrder) -> None:
+        self._store.note_expiry(order, order.terms.expire_time_ns)
+
+    def discard(self, order: Order) -> None:
+        self._store.note_expiry(order, 0)
+
+    def is_due(self, time_ns: int) -> bool:
+        return any(expire_ns <= time_ns for expire_ns, _ in islice(self, 1))
+
+    def due(self, time_ns: int, after: tuple[int, int] = (0, 0)) -> Iterator[SpecialOrder]:
+        for expire_ns, order_id, session in self._behind(*after):
+            if expire_ns > time_ns:
+                return
+            yield self._store.open_order(session, order_id)
+
+    def _behind(self, time_ns: int, order_id: int) -> Iterator[tuple[int, int, int]]:
+        while following := self._store.next_expiry(time_ns, order_id):
+            yield following
+            time_ns, order_id, _ = following
+
+    def __iter__(self) -> Iterator[tuple[int, int]]:
+        return ((time_ns, order_id) for time_ns, order_id, _ in self._behind(0, 0))
+
+    def __len__(self) -> int:
+        return self._store.expiry_count()
 
 
 class CompactSession(Session):

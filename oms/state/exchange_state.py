@@ -52,7 +52,7 @@ from replicated_exchange.oms.state.cancels import Cancels
 from replicated_exchange.oms.state.clearing import Clearing
 from replicated_exchange.oms.state.closes import Closes
 from replicated_exchange.oms.state.cohorts import Cohorts
-from replicated_exchange.oms.state.compact import CompactSession
+from replicated_exchange.oms.state.compact import CompactExpiries, CompactSession
 from replicated_exchange.oms.state.compact_books import CompactBook, CompactOrderSet, CompactPool
 from replicated_exchange.oms.state.competition import Competition
 from replicated_exchange.oms.state.corporate_action_adjustments import Adjustments
@@ -137,7 +137,7 @@ class ExchangeState:
     last_order_reference_number: int = 0
     match_numbers: MatchNumbers = field(default_factory=MatchNumbers)
     random_state: int = 0  # of the generator that varies iceberg display sizes
-    expiries: Expiries = field(default_factory=Expiries)
+    expiries: Expiries = field(init=False)
     trading_day: TradingDay = field(default_factory=TradingDay)
     dates: Dates = field(default_factory=Dates)
     arrears: Arrears = field(default_factory=Arrears)
@@ -226,6 +226,7 @@ class ExchangeState:
 
     def __post_init__(self) -> None:
         self.leaving = Leaving(self.listings)
+        self.expiries = Expiries() if self.store is None else CompactExpiries(self.store)
 
     def add_account(self, account: Account) -> None:
         self.accounts[account.account] = account
@@ -695,7 +696,7 @@ class ExchangeState:
 if native.IS_COMPILED:
     _READ_BY_THE_CORE = (
         *(ExchangeState, MatchNumbers, Order, SpecialOrder, Terms, Session, Account, Trades),
-        *(Mandate, Fees, Tariff, Rate),
+        *(Mandate, Fees, Tariff, Rate, BandInterest),
         *(Listing, Instrument, DayStatistics, PriceProtection, Row, OrderSet, MarkRules, Repeats),
         *(InstrumentBooks, OrderPool, BookSide, PriceLevel, SelfTradeGroups, StopOrders),
         *(Ledger, SessionGuard, Security, Limits, DaySums, AccountState, Position, Meter),

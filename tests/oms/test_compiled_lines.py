@@ -4,6 +4,7 @@ from itertools import islice
 from random import Random
 
 import pytest
+from member_commands import MemberCommands, sometimes_by_id
 from mixed_commands import MixedCommands
 from plain_commands import MIDDLES, STEP_NS, TICKS
 from support.seeds import seeds
@@ -58,6 +59,10 @@ class CostlyCommands(MixedCommands):
         return command
 
 
+class CostlyMembers(CostlyCommands, MemberCommands):
+    """The requests of a real market wait behind large orders."""
+
+
 class CrossingPegs(MixedCommands):
     """Hidden orders cross inside a wide spread, and sizes and groups keep most from trading."""
 
@@ -100,6 +105,8 @@ def play(seed, count, version, source=CostlyCommands):
         size = random.choice((1, 2, 5, 20, 70))
         (now_ns, _), commands = script[0], [in_a_log(each) for _, each in script[:size]]
         del script[:size]
+        if source is CostlyMembers and twins.state.is_loaded:
+            commands = [in_a_log(sometimes_by_id(each, twins.state, random)) for each in commands]
         commands += [CONTINUE] * random.choice((0, 1, 1, 9)) * bool(twins.reference.continuation())
         events = twins.apply_all(commands, now_ns, event_seq)
         event_seq += len(events)
@@ -128,14 +135,19 @@ def test_the_core_agrees_with_python_beside_pegs_that_cross(monkeypatch, seed, v
     assert in_python < 1_000
 
 
-@pytest.mark.parametrize("version", [6, 7])
+@pytest.mark.parametrize(
+    ("version", "source"),
+    [(6, CostlyCommands), (7, CostlyCommands), (5, CostlyMembers), (8, CostlyMembers)],
+)
 @pytest.mark.parametrize(("few", "most_waiting"), [(1, 200_000), (1, 30)])
 @pytest.mark.parametrize("seed", seeds(range(10, 14), in_ci=2))
-def test_the_core_agrees_with_python_in_lines(monkeypatch, seed, few, most_waiting, version):
+def test_the_core_agrees_with_python_in_lines(
+    monkeypatch, seed, few, most_waiting, version, source
+):
     monkeypatch.setattr(market_change_stages, "SMALL_MARKET", 0)
     monkeypatch.setattr(waiting_commands, "WAITING_MAX", most_waiting)
     for name, value in ("FEW_ORDERS", few), ("FEW_PEGS", 4), ("FEW_EVENTS", 5):
         monkeypatch.setattr(work, name, value)
     monkeypatch.setattr(work, "UNITS_TOGETHER", 150)
-    waits, _ = play(seed, 1_500, version)
+    waits, _ = play(seed, 1_500, version, source)
     assert waits > 10

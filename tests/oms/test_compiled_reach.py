@@ -10,7 +10,7 @@ from support.driver import Check, Driver
 from replicated_exchange import native
 from replicated_exchange.matching.minimum_quantity_orders import MinimumQuantityOrders
 from replicated_exchange.oms.commands import CommandKind as Kind
-from replicated_exchange.oms.events import EventKind
+from replicated_exchange.oms.events import EventKind, RejectReason
 from replicated_exchange.oms.state.price_protection_rules import SECOND_NS, ProtectionRules
 from replicated_exchange.oms.terms import Instruction, Terms
 from replicated_exchange.oms.trading.special.pegs import Pegs
@@ -18,9 +18,10 @@ from replicated_exchange.oms.trading.special.pegs import Pegs
 pytestmark = pytest.mark.skipif(not native.IS_COMPILED, reason=native.WHY_NOT)
 
 BUY, SELL, SHORT = 1, 2, 5
-MARKET, LIMIT, STOP, PEGGED = 1, 2, 3, 80
+MARKET, LIMIT, STOP, STOP_LIMIT, PEGGED = 1, 2, 3, 4, 80
 IOC, FOK, GTD = 3, 4, 6
 POST_ONLY, HIDDEN = int(Instruction.POST_ONLY), int(Instruction.HIDDEN)
+FOR_AN_HOUR = {"tif": GTD, "expire_time_ns": 3_600 * SECOND_NS}
 
 
 def cents(price):
@@ -60,7 +61,6 @@ class CoreReach(Driver):
 BEHIND_THE_BEST_OFFER = {
     "stop": lambda market: market.order("A", BUY, 10, kind=STOP, stop_price=cents(100.02)),
     "minimum": lambda market: market.order("A", SELL, 50, 100.01, min_qty=50),
-    "expiring": lambda market: market.order("A", SELL, 50, 100.02, tif=GTD, expire_time_ns=2**62),
     "volatility": lambda market: market.protect(0, 1) or market.order("B", BUY, 1, 100.01),
 }
 
@@ -95,6 +95,8 @@ def test_a_trailing_stop_is_reached_by_the_trade_that_moves_it():
         ({}, {"price": 0, "quantity": 500}, "ACCEPTED" + " EXECUTED" * 6 + " CANCELED"),
         ({}, {"quantity": 101, "tif": FOK}, "ACCEPTED CANCELED"),
         ({}, {"instructions": POST_ONLY}, "REJECTED"),
+        (FOR_AN_HOUR, {}, "ACCEPTED EXECUTED EXECUTED"),
+        ({}, FOR_AN_HOUR | {"quantity": 150}, "ACCEPTED EXECUTED EXECUTED ADDED"),
         ({"instructions": HIDDEN}, {}, "ACCEPTED EXECUTED EXECUTED"),
         ({"display_qty": 20}, {}, "ACCEPTED" + " EXECUTED" * 4 + " RESTATED ADDED"),
         ({"kind": PEGGED, "peg": 3}, {}, "ACCEPTED EXECUTED EXECUTED"),
@@ -130,6 +132,63 @@ def test_pegged_orders_follow_in_the_core_until_they_meet():
     assert [each.price for each in pegs] == [cents(100), cents(100)]
     assert market.order("B", BUY, 100, 100.01).count("EXECUTED") == 4, "one follows to 100.01"
     assert market.in_python
+
+
+def test_the_first_order_of_an_account_in_an_instrument_stays_in_the_core():
+    market = CoreReach()
+    assert market.order("B", BUY, 10, 99, symbol="MSFT") == ["ACCEPTED", "ADDED"]
+    assert not market.in_python
+
+
+@pytest.mark.parametrize(
+    "asked",
+    [
+        {"price": 99},
+        {"price": 99} | FOR_AN_HOUR,
+        {"kind": STOP, "stop_price": cents(101)},
+        {"kind": STOP_LIMIT, "price": 102, "stop_price": cents(101)} | FOR_AN_HOUR,
+    ],
+)
+def test_an_order_is_entered_changed_and_canceled_by_its_id_in_the_core(asked):
+    market = CoreReach()
+    before = market.machine.compiled.python_commands
+    order_id = market.state.last_order_reference_number + 1
+    assert market.order("B", BUY, 10, **asked)[0] == "ACCEPTED"
+    terms = (cents(101.5),) if "stop_price" in asked else ()
+    change = Kind.CHANGE_ORDER, "B", 0, "more", order_id, 0, 20, None, None, terms, b"", 0
+    assert market.kinds_after(change)[0] == "REPLACED"
+    assert market.kinds_after((Kind.CANCEL_ORDER_BY_ID, "B", 0, "end", order_id))[0] == "CANCELED"
+    assert market.kinds_after((Kind.CANCEL_ORDER_BY_ID, "B", 0, "late", order_id)) == ["REJECTED"]
+    assert market.kinds_after((Kind.CANCEL_ORDER_BY_ID, "A", 0, "other", order_id)) == ["REJECTED"]
+    assert market.machine.compiled.python_commands == before
+
+
+def test_an_order_of_the_core_expires_and_its_neighbour_stays():
+    market = CoreReach()
+    market.order("B", BUY, 10, 99, **FOR_AN_HOUR)
+    market.order("B", BUY, 10, 99, tif=GTD, expire_time_ns=2 * SECOND_NS)
+    market.now_ns = 2 * SECOND_NS
+    assert market.kinds_after((Kind.CLOCK_TICK,)) == ["CANCELED", "DELETED"]
+    assert [time_ns for time_ns, _ in market.machine.compiled.state.expiries] == [3_600 * SECOND_NS]
+
+
+@pytest.mark.parametrize(
+    ("asked", "reason"),
+    [
+        ({"symbol": "NONE"}, RejectReason.UNKNOWN_SYMBOL),
+        ({"quantity": 10**6 + 1}, RejectReason.QUANTITY_TOO_LARGE),
+        ({"price": 99.001}, RejectReason.PRICE_OFF_GRID),
+        ({"price": 111}, RejectReason.PRICE_OUT_OF_BAND),
+        ({"side": SELL, "price": 101, "quantity": 10**5 + 1}, RejectReason.SHORT_SALE_NOT_MARKED),
+    ],
+)
+def test_the_usual_rejections_are_made_in_the_core(asked, reason):
+    market = CoreReach()
+    before = market.machine.compiled.python_commands
+    asked = {"side": BUY, "quantity": 10, "price": 99} | asked
+    (event,) = market.apply(market.new_order("B", **asked | {"price": cents(asked["price"])}))
+    assert event.reason == reason
+    assert market.machine.compiled.python_commands == before
 
 
 def test_a_status_in_one_instrument_leaves_the_others_in_the_core():
@@ -257,7 +316,8 @@ def test_the_core_moves_the_pegs_after_a_command_of_python(monkeypatch):
         market.order("A", BUY, 100, kind=PEGGED, peg=1)
     turn = Pegs._price_peg
     monkeypatch.setattr(Pegs, "_price_peg", lambda *a: states.append(a[0].state) or turn(*a))
-    market.order("B", BUY, 100, 100, tif=GTD, expire_time_ns=2**62)
+    market.order("B", BUY, 1, 100.01)
+    market.order("B", BUY, 100, 100, kind=STOP_LIMIT, stop_price=cents(100))
     assert market.in_python
     assert [each is market.machine.reference.state for each in states] == [True] * 10
 

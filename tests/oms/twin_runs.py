@@ -13,6 +13,7 @@ from itertools import islice
 from random import Random
 
 from further_accounts import with_further_accounts
+from member_commands import MemberCommands, sometimes_by_id
 from mixed_commands import MixedCommands
 from plain_commands import PlainCommands
 from random_accounts import account_commands
@@ -24,8 +25,9 @@ from replicated_exchange.oms.state.exchange_state import PARTITION_NUMBERS
 
 
 def script_of(seed: int, count: int) -> list[tuple[int, tuple]]:
-    """Commands of all kinds, commands about accounts, nearly only plain ones, or the core's own
-    mix, by the seed. With each fifth seed, the sessions trade for several accounts."""
+    """Commands of all kinds, commands about accounts, nearly only plain ones, the core's own mix,
+    or those of a real market, by the seed. With each fifth seed, the sessions trade for several
+    accounts."""
     script = _of_single_accounts(seed, count)
     return with_further_accounts(script, seed) if seed % 5 == 4 else script
 
@@ -36,7 +38,8 @@ def _of_single_accounts(seed: int, count: int) -> list[tuple[int, tuple]]:
             return timed_commands(RandomCommands(seed, 0.01, Random(seed).random() / 4, 4), count)
         if seed % 8 == 1:
             return timed_commands(account_commands(seed, 0.002), count, has_history=True)
-    return list(islice((PlainCommands if seed % 8 < 4 else MixedCommands)(seed), count))
+    source = PlainCommands if seed % 8 < 4 else MixedCommands if seed % 8 < 6 else MemberCommands
+    return list(islice(source(seed), count))
 
 
 def play(seed: int, count: int, script=None, base: int = 0) -> tuple[int, int]:
@@ -49,9 +52,10 @@ def play(seed: int, count: int, script=None, base: int = 0) -> tuple[int, int]:
     while at < len(script):
         batch = script[at : at + random.choice((1, 1, 2, 5, 20, 70))]
         at += len(batch)
-        event_seq += len(
-            twins.apply_all([in_a_log(each) for _, each in batch], batch[0][0], event_seq)
-        )
+        commands = [each for _, each in batch]
+        if seed % 8 >= 6 and twins.state.is_loaded:
+            commands = [sometimes_by_id(each, twins.state, random) for each in commands]
+        event_seq += len(twins.apply_all([*map(in_a_log, commands)], batch[0][0], event_seq))
         if random.random() < 0.05:
             twins.check_invariants()
         if random.random() < 0.01:

@@ -11,7 +11,7 @@
     X(Fees) X(Rate) X(Tariff) X(Rates)                                                             \
     X(Account) X(AccountState) X(BookSide) X(DayStatistics) X(DaySums) X(ExchangeState)            \
     X(Instrument) X(InstrumentBooks) X(Ledger) X(Limits) X(Listing) X(MatchNumbers) X(Meter)       \
-    X(MarkRules) X(Repeats) X(MidpointBook)                                                        \
+    X(MarkRules) X(Repeats) X(MidpointBook) X(BandInterest)                                        \
     X(Order) X(OrderPool) X(OrderSet) X(Position) X(PriceLevel) X(PriceProtection) X(Row)          \
     X(Security) X(SelfTradeGroups) X(Session) X(SessionGuard) X(SpecialOrder) X(StopOrders)        \
     X(Mandate)                                                                                     \
@@ -47,7 +47,8 @@
     X(ExchangeState, last_time_ns) X(ExchangeState, ledger) X(ExchangeState, match_numbers)        \
     X(ExchangeState, random_state) X(ExchangeState, trades)                                        \
     X(InstrumentBooks, minimum_quantity) X(InstrumentBooks, groups)                                       \
-    X(Ledger, touched)                                                                             \
+    X(Ledger, touched) X(Ledger, securities)                                                       \
+    X(ExchangeState, band_interest) X(BandInterest, rejections)                                    \
     X(Listing, band_high) X(Listing, band_low) X(Listing, books) X(Listing, collected)             \
     X(Listing, day) X(Listing, minimum_quantity) X(Listing, instrument) X(Listing, is_plain)              \
     X(Listing, last_price) X(Listing, leaving) X(Listing, lot_size) X(Listing, max_quantity)       \

@@ -12,6 +12,8 @@ enum {
     ENTER_NUMBERED_ORDER = 5,
     REPLACE_NUMBERED_ORDER = 6,
     REDUCE_NUMBERED_ORDER = 7,
+    CANCEL_ORDER_BY_ID = 25,
+    CHANGE_ORDER = 26,
 };
 
 enum {
@@ -36,7 +38,7 @@ enum {
 enum { ORDER_FIELDS = 16 };
 
 enum { BUY = 1, SELL = 2, SELL_SHORT = 5, SELL_SHORT_EXEMPT = 6 };
-enum { MARKET = 1, LIMIT = 2, PEGGED = 'P' };
+enum { MARKET = 1, LIMIT = 2, STOP = 3, STOP_LIMIT = 4, PEGGED = 'P' };
 enum { DAY = 0, GTC = 1, IOC = 3, FOK = 4, GTD = 6, SAME_TIME_IN_FORCE = 127 };
 enum { NEW = 0, PARTIALLY_FILLED = 1, FILLED = 2, CANCELED = 4, REJECTED = 8, EXPIRED = 'C' };
 enum {
@@ -73,7 +75,17 @@ static inline bool adds_undisplayed(uint64_t liquidity)
            liquidity == LIQUIDITY_ADDED_IN_MIDPOINT_BOOK;
 }
 
-enum { TOO_LATE = 17, POST_ONLY_WOULD_TRADE = 31 };
+enum {
+    UNKNOWN_SYMBOL = 1,
+    QUANTITY_NOT_ROUND_LOT = 8,
+    QUANTITY_TOO_LARGE = 9,
+    PRICE_OFF_GRID = 11,
+    PRICE_OUT_OF_BAND = 12,
+    ORDER_VALUE_TOO_LARGE = 13,
+    UNKNOWN_ORDER = 16,
+    TOO_LATE = 17,
+    POST_ONLY_WOULD_TRADE = 31,
+};
 enum { HIDDEN = 1, POST_ONLY = 2, ALL_OR_NONE = 4, MIDPOINT_BOOK = 512 };
 enum { PRIMARY_PEG = 1, MARKET_PEG = 2, MIDPOINT_PEG = 3 };
 enum { CANCEL_NEWEST = 1, CANCEL_OLDEST = 2, CANCEL_BOTH = 3, DECREMENT = 4 };

@@ -45,7 +45,7 @@ static PyObject *position_of_order(const Mandate *mandate, const Book *book)
 static PyObject *new_terms(const Terms *terms)
 {
     PyObject *tuple = allocated(layout.Terms->tp_alloc(layout.Terms, TERMS_FIELDS));
-    SET_NUMBER(tuple, Terms, stop_price, 0);
+    SET_NUMBER(tuple, Terms, stop_price, terms->stop_price);
     SET_NUMBER(tuple, Terms, trail_amount, 0);
     SET_NUMBER(tuple, Terms, display_qty, terms->display_qty);
     SET_NUMBER(tuple, Terms, display_range, terms->display_range);
@@ -55,7 +55,7 @@ static PyObject *new_terms(const Terms *terms)
     SET_NUMBER(tuple, Terms, peg_offset, terms->peg_offset);
     SET_NUMBER(tuple, Terms, self_trade_group, terms->self_trade_group);
     SET_NUMBER(tuple, Terms, self_trade_action, terms->self_trade_action);
-    SET_NUMBER(tuple, Terms, expire_time_ns, 0);
+    SET_NUMBER(tuple, Terms, expire_time_ns, terms->expire_time_ns);
     return tuple;
 }
 
@@ -71,21 +71,22 @@ static void set_special_fields(PyObject *order, const Special *special, PyObject
     SET_NUMBER(order, SpecialOrder, display_qty, terms->display_qty);
     SET_NUMBER(order, SpecialOrder, limit, special->limit);
     SET_NUMBER(order, SpecialOrder, shown_qty, special->shown_qty);
-    SET_NUMBER(order, SpecialOrder, _stop_price, 0);
+    SET_NUMBER(order, SpecialOrder, _stop_price, terms->stop_price);
     SET_NUMBER(order, SpecialOrder, _wanted_qty, 1);
     SET_OBJECT(order, SpecialOrder, is_hidden, is_hidden(terms) ? Py_True : Py_False);
     SET_OBJECT(order, SpecialOrder, has_minimum_qty, Py_False);
-    SET_OBJECT(order, SpecialOrder, is_triggered, Py_False);
+    SET_OBJECT(order, SpecialOrder, is_triggered, special->is_triggered ? Py_True : Py_False);
     SET_OBJECT(order, SpecialOrder, trail, Py_None);
 }
 
-/* Order.level. The only compact open orders outside the book are pegged ones without a price. */
+/* Order.level. The only compact open orders outside the book are pegged ones without a price, and
+ * the stop order of the command at hand. */
 static PyObject *level_of(const Store *store, const Record *record)
 {
     if (record->flags & BOOKED)
         return (PyObject *)store;
-    return record->flags & OPEN ? FIELD(store->books[record->book]->object, Listing, pegs)
-                                : Py_None;
+    return record->flags & IN_PEGS ? FIELD(store->books[record->book]->object, Listing, pegs)
+                                   : Py_None;
 }
 
 PyObject *materialize(Store *store, uint32_t slot)
@@ -199,11 +200,13 @@ static bool copy_special_fields(PyObject *order, PyObject *firm, Special *specia
 {
     bool fits = true;
     PyObject *terms = FIELD(order, SpecialOrder, terms);
-    if (!Py_IS_TYPE(terms, layout.Terms) || NUMBER(terms, Terms, stop_price) ||
-        NUMBER(terms, Terms, trail_amount) || NUMBER(terms, Terms, min_qty) ||
-        NUMBER(terms, Terms, expire_time_ns) || NUMBER(order, SpecialOrder, _stop_price) ||
-        IS_TRUE(order, SpecialOrder, has_minimum_qty) || IS_TRUE(order, SpecialOrder, is_triggered))
+    if (!Py_IS_TYPE(terms, layout.Terms) || NUMBER(terms, Terms, trail_amount) ||
+        NUMBER(terms, Terms, min_qty) || IS_TRUE(order, SpecialOrder, has_minimum_qty) ||
+        NUMBER(terms, Terms, stop_price) != NUMBER(order, SpecialOrder, _stop_price))
         return false;
+    special->is_triggered = IS_TRUE(order, SpecialOrder, is_triggered);
+    COPY(special->terms.expire_time_ns, terms, Terms, expire_time_ns);
+    COPY(special->terms.stop_price, terms, Terms, stop_price);
     COPY(special->terms.display_qty, terms, Terms, display_qty);
     COPY(special->terms.display_range, terms, Terms, display_range);
     COPY(special->terms.instructions, terms, Terms, instructions);
@@ -220,32 +223,45 @@ static bool copy_special_fields(PyObject *order, PyObject *firm, Special *specia
 }
 
 /* The flags of an open order in continuous trading, which say where it stands. */
-static int places_of(const Record *record, const Terms *terms)
+static int places_of(const Record *record, const Special *special)
 {
+    const Terms *terms = &special->terms;
+    int places = NAMED | OPEN | (terms->expire_time_ns ? EXPIRES : 0);
+    if (is_stop(record->order_type) && !special->is_triggered)
+        return places | IN_SPECIAL;
     int booked =
         BOOKED | (record->side == BUY ? BOOKED_AS_BID : 0) | (is_hidden(terms) ? BOOKED_HIDDEN : 0);
-    return NAMED | OPEN | (record->price ? booked : 0) | (terms->peg ? IN_PEGS : 0) |
+    return places | (record->price ? booked : 0) | (terms->peg ? IN_PEGS : 0) |
            (is_plain_at_rest(terms) ? 0 : IN_SPECIAL);
+}
+
+static bool has_type_of_a_record(const Record *record, const Special *special)
+{
+    if (special->terms.peg)
+        return record->order_type == PEGGED;
+    if (record->order_type == STOP)
+        return !special->is_triggered;
+    return (record->order_type == LIMIT || record->order_type == STOP_LIMIT) && record->price > 0;
 }
 
 /* Whether `materialize` would give an open order the fields that it has now. Sets COUNTED. */
 static bool rests_as_a_record(const Store *store, PyObject *order, Record *record,
                               const Special *special, const Mandate *mandate)
 {
-    bool fits = true, is_pegged = special->terms.peg != 0;
+    bool fits = true;
     wide leaves_qty = NUMBER(order, Order, leaves_qty);
-    if (record->order_type != (is_pegged ? PEGGED : LIMIT) || !may_rest(record->time_in_force) ||
+    if (!has_type_of_a_record(record, special) || !may_rest(record->time_in_force) ||
         leaves_qty <= 0 || leaves_qty != (wide)record->quantity - record->cum_qty ||
-        (record->flags & ~MATERIALIZED) != places_of(record, &special->terms) ||
+        (record->flags & ~MATERIALIZED) != places_of(record, special) ||
         FIELD(order, Order, level) != level_of(store, record) ||
-        (record->price ? record->price != store->levels.all[record->level].price : !is_pegged))
+        (record->flags & BOOKED && record->price != store->levels.all[record->level].price))
         return false;
     PyObject *position = position_of_order(mandate, store->books[record->book]);
     if (position)
         record->flags |= COUNTED;
     else if (guard_of(mandate))
         return false;
-    uint32_t held_price = is_pegged ? special->held_price : record->price;
+    uint32_t held_price = record->order_type == LIMIT ? record->price : special->held_price;
     return FIELD(order, Order, position) == (position ? position : Py_None) &&
            NUMBER(order, Order, held_qty) == (position ? leaves_qty : 0) &&
            NUMBER(order, Order, held_price) == (position ? held_price : 0) && fits;

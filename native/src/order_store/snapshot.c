@@ -3,7 +3,7 @@
 #include "rules/accounts.h"
 #include "rules/margin.h"
 
-enum { ROW_FIELDS = 17, SPECIAL_FIELDS = 5, FALSE = 0xc2 };
+enum { ROW_FIELDS = 17, SPECIAL_FIELDS = 5, FALSE = 0xc2, TRUE = 0xc3 };
 enum { LONGEST_ROW = (ROW_FIELDS + SPECIAL_FIELDS + TERMS_FIELDS + 1) * LONGEST_HEAD };
 enum { LONGEST_SIBLING = 64, FIRST_NOT_ASCII = 0x80 };
 
@@ -132,21 +132,10 @@ bool load_names(Names *names, Text packed, Text targets)
 /* SpecialOrder.special_values */
 static uint8_t *write_special(uint8_t *at, const Special *special)
 {
-    const Terms *terms = &special->terms;
-    const int64_t values[TERMS_FIELDS] = {
-        [TERM_DISPLAY_QTY] = terms->display_qty,
-        [TERM_DISPLAY_RANGE] = terms->display_range,
-        [TERM_INSTRUCTIONS] = terms->instructions,
-        [TERM_PEG] = terms->peg,
-        [TERM_PEG_OFFSET] = terms->peg_offset,
-        [TERM_SELF_TRADE_GROUP] = terms->self_trade_group,
-        [TERM_SELF_TRADE_ACTION] = terms->self_trade_action,
-    };
-    at = write_array(write_array(at, SPECIAL_FIELDS), TERMS_FIELDS);
-    for (int i = 0; i < TERMS_FIELDS; i++)
-        at = write_signed(at, values[i]);
+    at = write_terms(write_array(at, SPECIAL_FIELDS), &special->terms);
     at = write_unsigned(write_unsigned(at, special->limit), special->shown_qty);
-    return store_big(write_unsigned(at, 0), FALSE, 1);
+    at = write_unsigned(at, special->terms.stop_price);
+    return store_big(at, special->is_triggered ? TRUE : FALSE, 1);
 }
 
 /* order_parts._row, for a compact order. */
@@ -254,7 +243,8 @@ static int32_t read_offset(Reader *reader)
 /* Fails on the values that `copy_special_fields` does not take. */
 static void read_special(Reader *reader, Special *special)
 {
-    static const uint32_t highest[TERMS_FIELDS] = {
+    static const uint64_t highest[TERMS_FIELDS] = {
+        [TERM_STOP_PRICE] = HIGHEST_PRICE,        [TERM_EXPIRE_TIME] = INT64_MAX,
         [TERM_DISPLAY_QTY] = UINT32_MAX,          [TERM_DISPLAY_RANGE] = UINT32_MAX,
         [TERM_INSTRUCTIONS] = HIDDEN | POST_ONLY, [TERM_PEG] = MIDPOINT_PEG,
         [TERM_SELF_TRADE_GROUP] = UINT16_MAX,     [TERM_SELF_TRADE_ACTION] = DECREMENT,
@@ -265,7 +255,9 @@ static void read_special(Reader *reader, Special *special)
     for (int i = 0; i < TERMS_FIELDS; i++)
         values[i] =
             i == TERM_PEG_OFFSET ? read_offset(reader) : (int64_t)read_up_to(reader, highest[i]);
-    special->terms = (Terms){.display_qty = (uint32_t)values[TERM_DISPLAY_QTY],
+    special->terms = (Terms){.expire_time_ns = values[TERM_EXPIRE_TIME],
+                             .stop_price = (uint32_t)values[TERM_STOP_PRICE],
+                             .display_qty = (uint32_t)values[TERM_DISPLAY_QTY],
                              .display_range = (uint32_t)values[TERM_DISPLAY_RANGE],
                              .instructions = (uint8_t)values[TERM_INSTRUCTIONS],
                              .peg = (uint8_t)values[TERM_PEG],
@@ -274,8 +266,9 @@ static void read_special(Reader *reader, Special *special)
                              .self_trade_action = (uint8_t)values[TERM_SELF_TRADE_ACTION]};
     special->limit = (uint32_t)read_up_to(reader, HIGHEST_PRICE);
     special->shown_qty = (uint32_t)read_up_to(reader, UINT32_MAX);
-    read_up_to(reader, 0);
-    if (read_big(reader, 1) != FALSE)
+    uint64_t stop_price = read_unsigned(reader), is_triggered = read_big(reader, 1);
+    special->is_triggered = is_triggered == TRUE;
+    if (stop_price != special->terms.stop_price || (is_triggered != TRUE && is_triggered != FALSE))
         fail(reader);
 }
 
@@ -317,7 +310,9 @@ static bool read_row(const Store *store, Reader *reader, uint64_t last_reference
            order->session < store->session_names.count && store->sessions[order->session]->object &&
            order->book < store->symbols.count && !row->cum_value == !order->cum_qty &&
            (side == BUY || side == SELL || side == SELL_SHORT || side == SELL_SHORT_EXEMPT) &&
-           (order->order_type == PEGGED) == (row->special.terms.peg != 0);
+           (order->order_type == PEGGED) == (row->special.terms.peg != 0) &&
+           is_stop(order->order_type) == (row->special.terms.stop_price != 0) &&
+           (is_stop(order->order_type) || !row->special.is_triggered);
 }
 
 static bool is_closed_record(const Row *row, uint32_t session)
@@ -326,7 +321,7 @@ static bool is_closed_record(const Row *row, uint32_t session)
     bool is_ended = order->status == CANCELED || order->status == EXPIRED;
     return order->session == session && row->leaves_qty == 0 && row->held_price == order->price &&
            (order->order_type == LIMIT || order->order_type == MARKET ||
-            order->order_type == PEGGED) &&
+            order->order_type == PEGGED || is_stop(order->order_type)) &&
            (may_rest(order->time_in_force) || order->time_in_force == IOC ||
             order->time_in_force == FOK) &&
            (order->cum_qty == order->quantity ? order->status == FILLED : is_ended);
@@ -345,7 +340,9 @@ static bool is_resting_record(const Store *store, const Row *row, const Destinat
            may_rest(order->time_in_force) && is_hidden(&special->terms) == to->is_hidden &&
            (order->order_type == PEGGED
                 ? row->held_price >= 0 && row->held_price <= HIGHEST_PRICE
-                : order->order_type == LIMIT && row->held_price == order->price) &&
+                : (order->order_type == LIMIT ||
+                   (order->order_type == STOP_LIMIT && special->is_triggered)) &&
+                      row->held_price == order->price) &&
            (special->terms.display_qty
                 ? !to->is_hidden && special->shown_qty > 0 && special->shown_qty <= row->leaves_qty
                 : special->shown_qty == 0) &&
@@ -402,6 +399,7 @@ static Loading load_record(Store *store, Row *row, const Destination *to)
                 leaves_of(order));
     if (!is_plain_at_rest(&row->special.terms))
         join_set(store, to->number, SPECIAL_SET, slot);
+    set_expiry(store, slot, row->special.terms.expire_time_ns);
     if (row->special.terms.peg)
         join_set(store, to->number, PEG_SET, slot);
     return position == NULL || hold(store, slot, position) ? LOADED : RAISED;
@@ -455,13 +453,6 @@ PyObject *load_orders(Store *store, Text packed, const Destination *to)
 }
 
 /* --- the end of a load ------------------------------------------------------------------------ */
-
-static uint64_t order_id_at(const Store *store, uint32_t slot)
-{
-    bool fits = true;
-    const Record *record = record_at(store, slot);
-    return (uint64_t)NUMBER_OF_ORDER(record, order_id_of(store, record), order_id);
-}
 
 static uint64_t reference_at(const Store *store, uint32_t slot)
 {

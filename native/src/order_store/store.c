@@ -73,10 +73,28 @@ static void drop_closed_entries(Store *store, SessionOrders *session)
     session->open_used = kept;
 }
 
+void set_expiry(Store *store, uint32_t slot, int64_t time_ns)
+{
+    Record *record = record_at(store, slot);
+    int64_t *known_ns = &store->chunks[slot >> CHUNK_BITS]->expire_times_ns[slot & (CHUNK - 1)];
+    if (time_ns == (record->flags & EXPIRES ? *known_ns : 0))
+        return;
+    uint64_t order_id = order_id_at(store, slot);
+    if (record->flags & EXPIRES)
+        expiries_remove(&store->expiries, (Expiry){*known_ns, order_id, slot});
+    record->flags &= (uint16_t)~EXPIRES;
+    if (time_ns) {
+        expiries_add(&store->expiries, (Expiry){*known_ns = time_ns, order_id, slot});
+        record->flags |= EXPIRES;
+    }
+}
+
 void remove_open(Store *store, uint32_t slot)
 {
     Record *record = record_at(store, slot);
     SessionOrders *session = store->sessions[record->session];
+    if (record->flags & EXPIRES)
+        set_expiry(store, slot, 0);
     session->open[record->open_place].slot = NO_SLOT;
     session->open_count--;
     release(store, slot, OPEN | COUNTED);
@@ -95,6 +113,22 @@ size_t open_place_of(const SessionOrders *session, uint64_t order_id)
             high = middle;
     }
     return low;
+}
+
+uint32_t open_slot_of(const SessionOrders *session, uint64_t order_id)
+{
+    size_t place = open_place_of(session, order_id);
+    bool is_there = place < session->open_used && session->open[place].order_id == order_id;
+    return is_there ? session->open[place].slot : NO_SLOT;
+}
+
+/* From the end, because a request that comes too late is about an order that has just closed. */
+uint32_t closed_slot_of(const Store *store, const SessionOrders *session, uint64_t order_id)
+{
+    for (size_t i = session->closed_used; i-- > session->closed_first;)
+        if (order_id_at(store, session->closed[i]) == order_id)
+            return session->closed[i];
+    return NO_SLOT;
 }
 
 void add_closed(Store *store, uint32_t session, uint32_t slot)

@@ -5,12 +5,13 @@
  * order, the record is materialized: it becomes an oms.state.order_state.Order, which has the
  * order's fields from then on, and the record keeps only the links. An order that Python has let go
  * of becomes compact again, when a command needs it or when many have gathered. An order with terms
- * that a record cannot hold (rules/terms.h) stays materialized. No result depends on which orders
- * are compact. */
+ * that a record cannot hold (rules/terms.h) stays materialized, and so does a stop order while
+ * it waits (rules/stops.c). No result depends on which orders are compact. */
 #pragma once
 
 #include "base/names.h"
 #include "base/objects.h"
+#include "expiries.h"
 #include "ladder.h"
 #include "rules/terms.h"
 
@@ -37,6 +38,7 @@ enum {
     BOOKED_HIDDEN = 256,
     COUNTED = 512,     /* a compact open order whose position holds what is left of it */
     WITH_TERMS = 1024, /* a compact SpecialOrder, whose `Special` is valid */
+    EXPIRES = 2048,    /* an open order that is in Store.expiries */
     OF_FURTHER_ACCOUNT = 32768, /* not of its session's own account: see `mandate_at` */
 };
 
@@ -65,10 +67,11 @@ typedef struct {
 
 _Static_assert(sizeof(Record) == 64, "a record is a cache line");
 
-/* The further fields of a SpecialOrder. Only a pegged order is not held at its price. */
+/* The further fields of a SpecialOrder. A limit order is held at its price. */
 typedef struct {
     Terms terms;
     uint32_t limit, shown_qty, held_price;
+    bool is_triggered;
 } Special;
 
 typedef struct {
@@ -88,6 +91,7 @@ typedef struct {
     uint64_t cum_values[CHUNK]; /* valid if cum_qty is not 0 */
     Special specials[CHUNK];
     Links links[CHUNK][SETS];
+    int64_t expire_times_ns[CHUNK]; /* valid with EXPIRES, also for a materialized order */
     const Mandate *mandates[CHUNK]; /* valid with OF_FURTHER_ACCOUNT */
 } Chunk;
 
@@ -140,6 +144,7 @@ typedef struct {
     size_t chunk_count, chunks_room;
     uint32_t slots_used, free_slot;
     Levels levels;
+    Expiries expiries;
     uint64_t arrivals;
     uint64_t base; /* ExchangeState.number_base */
     SessionOrders **sessions;
@@ -254,7 +259,19 @@ static inline uint32_t limit_at(const Store *store, uint32_t slot)
 static inline uint32_t held_price_of(const Store *store, uint32_t slot)
 {
     const Record *order = record_at(store, slot);
-    return order->order_type == PEGGED ? special_place(store, slot)->held_price : order->price;
+    return order->order_type == LIMIT ? order->price : special_place(store, slot)->held_price;
+}
+
+/* SpecialOrder.is_waiting_stop, for a compact order. */
+static inline bool is_waiting_stop(const Store *store, uint32_t slot)
+{
+    return is_stop(record_at(store, slot)->order_type) && !special_at(store, slot)->is_triggered;
+}
+
+/* oms.compiled.trades_plainly, for a compact order. */
+static inline bool trades_plainly(const Store *store, uint32_t slot)
+{
+    return !are_lasting(&special_at(store, slot)->terms);
 }
 
 /* The price of the best level of a side, 0 if it is empty. */
@@ -275,6 +292,13 @@ static inline PyObject *materialized_order(const Store *store, const Record *rec
     ((record)->flags & MATERIALIZED ? NUMBER(materialized_order(store, record), Order, name)       \
                                     : (compact))
 
+static inline uint64_t order_id_at(const Store *store, uint32_t slot)
+{
+    bool fits = true;
+    const Record *record = record_at(store, slot);
+    return (uint64_t)NUMBER_OF_ORDER(record, order_id_of(store, record), order_id);
+}
+
 /* --- store.c: records and their places -------------------------------------------------------- */
 
 /* A record of zeros. Records never move. */
@@ -289,6 +313,13 @@ void set_target(Store *store, uint32_t session, uint32_t entry, uint32_t target)
 /* `order_id` is above those of all orders that the session has opened. */
 void add_open(Store *store, uint32_t session, uint32_t slot, uint64_t order_id);
 void remove_open(Store *store, uint32_t slot);
+
+/* Expiries.remember for an open order, and Expiries.discard with the time 0. */
+void set_expiry(Store *store, uint32_t slot, int64_t time_ns);
+
+/* The open order of a session that has this order_id, and the closed one; or NO_SLOT. */
+uint32_t open_slot_of(const SessionOrders *session, uint64_t order_id);
+uint32_t closed_slot_of(const Store *store, const SessionOrders *session, uint64_t order_id);
 
 /* The place of the first entry of `open` with this order_id or a higher one. */
 size_t open_place_of(const SessionOrders *session, uint64_t order_id);

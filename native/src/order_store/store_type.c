@@ -304,9 +304,7 @@ static uint32_t open_slot(const SessionOrders *session, PyObject *argument)
 {
     bool fits = true;
     wide order_id = number_of(argument, &fits);
-    size_t place = open_place_of(session, (uint64_t)order_id);
-    bool is_there = fits && place < session->open_used && session->open[place].order_id == order_id;
-    return is_there ? session->open[place].slot : NO_SLOT;
+    return fits && order_id > 0 ? open_slot_of(session, (uint64_t)order_id) : NO_SLOT;
 }
 
 OF_SESSION(open_order, 1)
@@ -334,6 +332,7 @@ OF_SESSION(set_open, 2)
     record->open_place = record_at(store, before)->open_place;
     record->flags |= OPEN;
     session->open[record->open_place].slot = slot;
+    set_expiry(store, before, 0);
     release(store, before, OPEN | COUNTED);
     Py_RETURN_NONE;
 }
@@ -474,12 +473,9 @@ OF_SESSION(find_closed, 1)
 {
     bool fits = true;
     wide order_id = number_of(args[0], &fits);
-    for (size_t i = session->closed_first; i < session->closed_used; i++) {
-        const Record *record = record_at(store, session->closed[i]);
-        if (NUMBER_OF_ORDER(record, order_id_of(store, record), order_id) == order_id && fits)
-            return materialize(store, session->closed[i]);
-    }
-    Py_RETURN_NONE;
+    bool is_id = fits && order_id > 0;
+    return order_or_none(store,
+                         is_id ? closed_slot_of(store, session, (uint64_t)order_id) : NO_SLOT);
 }
 
 OF_SESSION(pop_closed, 0)
@@ -924,6 +920,38 @@ static PyObject *count_from(Store *store, PyObject *argument)
     Py_RETURN_NONE;
 }
 
+static PyObject *note_expiry(Store *store, PyObject *const *args, Py_ssize_t count)
+{
+    uint64_t time_ns;
+    if (!has_arguments(count, 2) || !as_order(args[0]) ||
+        !as_number(args[1], (uint64_t)INT64_MAX + 1, &time_ns))
+        return NULL;
+    uint32_t slot = find_slot(store, args[0]);
+    if (slot != NO_SLOT && record_at(store, slot)->flags & OPEN)
+        set_expiry(store, slot, (int64_t)time_ns);
+    else if (time_ns)
+        return BROKEN("order %R expires, and is not open", FIELD(args[0], Order, order_id));
+    Py_RETURN_NONE;
+}
+
+static PyObject *next_expiry(Store *store, PyObject *const *args, Py_ssize_t count)
+{
+    uint64_t time_ns, order_id;
+    if (!has_arguments(count, 2) || !as_number(args[0], (uint64_t)INT64_MAX + 1, &time_ns) ||
+        !as_number(args[1], UINT64_MAX, &order_id))
+        return NULL;
+    const Expiry *next = expiry_behind(&store->expiries, (Expiry){(int64_t)time_ns, order_id, 0});
+    if (next == NULL)
+        Py_RETURN_NONE;
+    return Py_BuildValue("LKI", (long long)next->time_ns, (unsigned long long)next->order_id,
+                         record_at(store, next->slot)->session);
+}
+
+static PyObject *expiry_count(Store *store, PyObject *Py_UNUSED(ignored))
+{
+    return new_unsigned(store->expiries.count);
+}
+
 static PyObject *compact(Store *store, PyObject *Py_UNUSED(ignored))
 {
     compact_all(store);
@@ -993,6 +1021,7 @@ static int store_clear(Store *self)
         names_free(&store.retired[i]);
     names_free(&store.session_names);
     names_free(&store.symbols);
+    expiries_free(&store.expiries);
     free(store.chunks);
     free(store.levels.all);
     free(store.sessions);
@@ -1037,7 +1066,8 @@ PyTypeObject StoreType = {
         FAST(open_order), FAST(set_open), FAST(pop_open), FAST(open_count), FAST(open_ids),
         FAST(open_window), FAST(count_open), FAST(add_mandate),
         FAST(append_closed), FAST(closed_order), FAST(find_closed), FAST(pop_closed),
-        FAST(closed_count),
+        FAST(closed_count), FAST(note_expiry), FAST(next_expiry),
+        {"expiry_count", METHOD(expiry_count), METH_NOARGS, NULL},
         FAST(rest), FAST(take_out), FAST(lower), FAST(rests), FAST(resting_count), FAST(best_price),
         FAST(level_behind), FAST(first_order), FAST(order_behind), FAST(slots_by_arrival),
         FAST(resting_order), FAST(shares_within), FAST(book_prices),

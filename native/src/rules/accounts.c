@@ -7,6 +7,18 @@
 enum { SECOND_NS = 1000000000 };
 enum { HISTORY_FIELDS = 4, HISTORY_ROWS_KEPT = 256 }; /* oms/accounts/cost.py */
 
+PyObject *position_in(PyObject *guard, PyObject *symbol)
+{
+    PyObject *position = position_of(guard, symbol);
+    if (position)
+        return position;
+    PyObject *securities = FIELD(FIELD(guard, SessionGuard, ledger), Ledger, securities);
+    position = PyObject_CallMethod(FIELD(guard, SessionGuard, account), "position_in", "O",
+                                   PyDict_GetItem(securities, symbol));
+    Py_XDECREF(position); /* its account has it */
+    return position;
+}
+
 /* --- checks ----------------------------------------------------------------------------------- */
 
 /* _refusal_of_share */
@@ -135,10 +147,12 @@ static bool repetition_passes(PyObject *guard, PyObject *terms, wide most, int64
     return true;
 }
 
-bool entry_passes(PyObject *guard, PyObject *position, PyObject *symbol, int side, int64_t quantity,
-                  int64_t price, int64_t held_price, int64_t now_ns)
+bool entry_passes(PyObject *guard, PyObject *position, const Command *order, int64_t held_price,
+                  int64_t now_ns)
 {
     bool fits = true;
+    int side = (int)order->side;
+    int64_t quantity = (int64_t)order->quantity;
     PyObject *account = FIELD(guard, SessionGuard, account);
     PyObject *firm = FIELD(account, AccountState, firm);
     if (NUMBER(account, DaySums, order_count) >= NUMBER(account, DaySums, most_orders) ||
@@ -153,8 +167,9 @@ bool entry_passes(PyObject *guard, PyObject *position, PyObject *symbol, int sid
     if (!fits || !rate_passes(guard, limits, now_ns, &free_ns))
         return false;
     if (most_repeats) {
-        PyObject *terms = allocated(Py_BuildValue("OiiLL", symbol, side, price ? LIMIT : MARKET,
-                                                  (long long)quantity, (long long)price));
+        PyObject *symbol = FIELD(FIELD(position, Position, security), Security, symbol);
+        PyObject *terms = allocated(Py_BuildValue("OiiLL", symbol, side, (int)order->order_type,
+                                                  (long long)quantity, (long long)order->price));
         bool passes = repetition_passes(guard, terms, most_repeats, now_ns);
         Py_DECREF(terms);
         if (!passes)

@@ -5,7 +5,7 @@
  * refusal, to Python, and has changed nothing. A change returns false if Python has raised. */
 #pragma once
 
-#include "base/objects.h"
+#include "commands.h"
 
 /* The position of a session's account in an instrument, borrowed. NULL if there is none yet. */
 static inline PyObject *position_of(PyObject *guard, PyObject *symbol)
@@ -14,13 +14,15 @@ static inline PyObject *position_of(PyObject *guard, PyObject *symbol)
     return PyDict_GetItem(FIELD(account, AccountState, positions), symbol);
 }
 
+/* AccountState.position_in, borrowed. NULL: Python has raised. */
+PyObject *position_in(PyObject *guard, PyObject *symbol);
+
 /* Whether the open orders of a side may hold so many more shares and so much more value. */
 bool more_passes(PyObject *position, int side, wide shares, wide value);
 
-/* These two count the request against the rate of its session if it passes. A market order has the
- * price 0. */
-bool entry_passes(PyObject *guard, PyObject *position, PyObject *symbol, int side, int64_t quantity,
-                  int64_t price, int64_t held_price, int64_t now_ns);
+/* These two count the request against the rate of its session if it passes. */
+bool entry_passes(PyObject *guard, PyObject *position, const Command *order, int64_t held_price,
+                  int64_t now_ns);
 bool replace_passes(PyObject *guard, PyObject *position, int side, int64_t more_shares,
                     int64_t more_value, int64_t now_ns);
 

@@ -136,11 +136,13 @@ static bool serve(Run *run)
         Command command;
         Start start = {run->events->count, run->last_match};
         Outcome outcome = start_waiter(run, name, waiter, &command);
-        if (outcome == LEFT_TO_PYTHON)
+        if (outcome == LEFT_TO_PYTHON) {
             ok = CALL_PYTHON(run, serve, "OKi", run->events, next_event_seq(run),
                              !PyBytes_Check(FIELD(waiter, Waiter, request)));
-        else
-            ok = outcome != RAISED && finish(run, &command, start, outcome, AFTER_WAITING);
+        } else if ((ok = outcome != RAISED)) {
+            charge_waiter(run, &command, start.event);
+            ok = finish(run, &command, start, outcome, AFTER_WAITING);
+        }
     }
     return ok;
 }
@@ -212,9 +214,9 @@ PyObject *store_apply(Store *store, PyObject *args)
     Run run = {.store = store};
     PyObject *commands, *bounds;
     unsigned long long first_event_seq;
-    if (!PyArg_ParseTuple(args, "O!SO!KO!(OOO)", layout.ExchangeState, &run.state, &commands,
+    if (!PyArg_ParseTuple(args, "O!SO!KO!(OOOO)", layout.ExchangeState, &run.state, &commands,
                           &EventsType, &run.events, &first_event_seq, &PyTuple_Type, &bounds,
-                          &run.carry_out, &run.serve, &run.finish) ||
+                          &run.carry_out, &run.serve, &run.finish, &run.refusal_of_hold) ||
         !read_bounds(&run, bounds))
         return NULL;
     run.first_event_seq = first_event_seq - run.events->count;

@@ -3,9 +3,13 @@
 #pragma once
 
 #include "base/msgpack.h"
+#include "base/wire.h"
 #include "order_store/store.h"
 
-enum { FOR_PYTHON = 0, NO_BOOK = UINT32_MAX };
+enum { FOR_PYTHON = 0, NO_PLACE = UINT32_MAX, NO_BOOK = NO_PLACE };
+
+/* A field that a ChangeOrder leaves out. */
+#define UNCHANGED UINT64_MAX
 
 /* "255:18446744073709551615" */
 enum { LONGEST_NUMBER_NAME = 24 };
@@ -14,12 +18,15 @@ typedef struct {
     Text bytes;
     int kind;         /* FOR_PYTHON: only `bytes` is valid */
     bool is_numbered; /* then `number` is the UserRefNum, else the MsgSeqNum */
+    bool renames;     /* a replace gives the order the name of the request */
     uint32_t session, book;
+    uint64_t id; /* the order of a request that `is_by_id` */
     uint64_t number, channel, days_before;
     uint64_t side, order_type, time_in_force, quantity, price, group_id;
     Text name, original, memo; /* `name` is new, `original` names an order; either may be empty */
     Text account;              /* as a named request states it, or empty */
     const Mandate *mandate;    /* for that account; without one, the session's own */
+    Text symbol;               /* without a `book`, one that is not listed */
     Text order_id;             /* by which a named request may name its order, too */
     bool has_terms;
     TermsChange terms;
@@ -32,6 +39,28 @@ static inline bool has_original(const Command *command)
 {
     return command->kind != ENTER_ORDER && command->kind != ENTER_NUMBERED_ORDER;
 }
+
+/* Whether a request names its order by the order_id alone. */
+static inline bool is_by_id(const Command *command)
+{
+    return command->kind == CANCEL_ORDER_BY_ID || command->kind == CHANGE_ORDER;
+}
+
+static inline bool is_cancel(const Command *command)
+{
+    return command->kind == CANCEL_ORDER || command->kind == CANCEL_ORDER_BY_ID;
+}
+
+/* The memo that the answer repeats, or NULL. */
+static inline const Text *memo_of(const Command *command)
+{
+    bool has_memo = command->is_numbered || command->kind == CHANGE_ORDER || command->memo.size > 0;
+    return has_memo ? &command->memo : NULL;
+}
+
+/* What a command with an original is about: a slot, the final status of an order that is forgotten,
+ * or NAMES_NO_ORDER. */
+uint32_t original_of(const Store *store, const Command *command);
 
 /* Read the next command. The reader fails only if the bytes are not msgpack. */
 void read_command(const Store *store, Reader *reader, Command *command);

@@ -77,38 +77,66 @@ bool passes_reduce_checks(const Book *book, uint32_t quantity)
            is_on_grid(quantity, NUMBER(book->object, Listing, lot_size)) && fits;
 }
 
-bool passes_checks(const Mandate *mandate, const Book *book, uint64_t side,
-                   uint64_t order_type, uint64_t quantity, uint64_t price, Checked *checked)
+/* The prices of a limit or a market order. False: it is beyond the band, or barred. */
+static bool find_prices(const Book *book, Asked asked, Checked *checked)
 {
-    bool fits = true;
-    PyObject *listing = book->object, *account = account_of(mandate);
-    if ((side != BUY && side != SELL && side != SELL_SHORT && side != SELL_SHORT_EXEMPT) ||
-        order_type != (price ? LIMIT : MARKET) || quantity == 0 || quantity > UINT32_MAX)
-        return false;
-    wide edge =
-        side == BUY ? NUMBER(listing, Listing, band_high) : NUMBER(listing, Listing, band_low);
-    wide limit = price ? price : edge;
-    wide held_price = price ? price : NUMBER(listing, Listing, band_high);
+    bool fits = true, is_buy = asked.side == BUY;
+    PyObject *listing = book->object;
+    wide edge = is_buy ? NUMBER(listing, Listing, band_high) : NUMBER(listing, Listing, band_low);
+    wide limit = asked.price ? asked.price : edge;
+    wide held_price = asked.price ? asked.price : NUMBER(listing, Listing, band_high);
     wide highest_price = held_price;
-    if (side != BUY) {
+    if (!is_buy) {
         held_price = Py_MAX(held_price, best_price_of(&book->pools[false], true));
         highest_price = Py_MAX(held_price, best_price_of(&book->pools[true], true));
     }
     if (limit <= 0 || limit > HIGHEST_PRICE || highest_price > HIGHEST_PRICE ||
-        (side == BUY ? limit > edge : limit < edge))
+        (is_buy ? limit > edge : limit < edge))
         return false;
-    if (side == SELL_SHORT && NUMBER(listing, Listing, short_sale_days) != 0 &&
-        limit <= best_price_of(&book->pools[false], true))
+    checked->limit = (uint32_t)limit;
+    checked->held_price = (uint32_t)held_price;
+    checked->highest_price = (uint32_t)highest_price;
+    return (asked.side != SELL_SHORT || NUMBER(listing, Listing, short_sale_days) == 0 ||
+            limit > best_price_of(&book->pools[false], true)) &&
+           fits;
+}
+
+/* The prices of a stop order. False: the last trade triggers it. */
+static bool find_prices_of_stop(const Book *book, Asked asked, Checked *checked)
+{
+    bool fits = true, is_buy = asked.side == BUY;
+    PyObject *listing = book->object;
+    wide last_price = NUMBER(listing, Listing, last_price), limit = asked.price;
+    wide held_price = limit ? limit : NUMBER(listing, Listing, band_high);
+    if (!(is_buy && limit))
+        held_price = Py_MAX(held_price, asked.stop_price);
+    if (!limit)
+        limit = is_buy ? held_price : Py_MIN(NUMBER(listing, Listing, band_low), asked.stop_price);
+    checked->limit = (uint32_t)limit;
+    checked->held_price = checked->highest_price = (uint32_t)held_price;
+    return fits && limit > 0 && held_price <= HIGHEST_PRICE &&
+           !(last_price && is_within(asked.stop_price, is_buy, (uint32_t)last_price));
+}
+
+bool passes_checks(const Mandate *mandate, const Book *book, Asked asked, Checked *checked)
+{
+    bool fits = true, waits = is_stop(asked.order_type);
+    PyObject *listing = book->object, *account = account_of(mandate);
+    uint64_t order_type = waits ? (asked.price ? STOP_LIMIT : STOP) : asked.price ? LIMIT : MARKET;
+    if (!is_side(asked.side) || asked.order_type != order_type || asked.quantity == 0 ||
+        asked.quantity > UINT32_MAX ||
+        !(waits ? find_prices_of_stop(book, asked, checked) : find_prices(book, asked, checked)))
         return false;
     wide lot_size = NUMBER(listing, Listing, lot_size);
-    *checked = (Checked){(uint32_t)limit, (uint32_t)held_price, (uint32_t)highest_price,
-                         (uint32_t)lot_size, NUMBER(account, Account, max_order_value)};
+    wide tick_size = NUMBER(listing, Listing, tick_size);
+    checked->lot_size = (uint32_t)lot_size;
+    checked->tick_size = (uint32_t)tick_size;
+    checked->most_value = NUMBER(account, Account, max_order_value);
     return NUMBER(listing, Listing, trading_state) == TRADING &&
-           quantity <= NUMBER(listing, Listing, max_quantity) &&
-           quantity <= NUMBER(account, Account, max_order_quantity) &&
-           is_on_grid(price, NUMBER(listing, Listing, tick_size)) &&
-           is_on_grid(quantity, lot_size) && highest_price * quantity <= checked->most_value &&
-           fits;
+           asked.quantity <= NUMBER(listing, Listing, max_quantity) &&
+           asked.quantity <= NUMBER(account, Account, max_order_quantity) &&
+           is_on_grid(asked.price, tick_size) && is_on_grid(asked.quantity, lot_size) &&
+           (wide)checked->highest_price * asked.quantity <= checked->most_value && fits;
 }
 
 /* Whether a trade of an order of this side at this price (0: none) would pass a venue's price. */

@@ -54,10 +54,11 @@ static inline uint32_t price_or_zero(PyObject *price, bool *fits)
 
 bool has_luld(PyObject *listing, bool *fits);
 
-/* `limit` is the worst price for the order's owner. `held_price` is price_to_hold, and
- * `highest_price` also counts hidden bids. `most_value` is the account's limit for one order. */
+/* `limit` is the worst price for the order's owner, at which margin_checks.loss_of_order counts it.
+ * `held_price` is price_to_hold, and `highest_price` also counts hidden bids. `most_value` is the
+ * account's limit for one order. */
 typedef struct {
-    uint32_t limit, held_price, highest_price, lot_size;
+    uint32_t limit, held_price, highest_price, lot_size, tick_size;
     wide most_value;
 } Checked;
 
@@ -68,10 +69,20 @@ bool is_within_away_prices(const Market *market, bool is_buy, uint32_t limit);
 /* Whether oms.trading.routing_protection.passed_order may find an order of this side. */
 bool may_be_passed(const Market *market, bool is_buy);
 
-/* Whether a limit or a market order passes oms.trading.risk.CHECKS, apart from its time in force,
- * and no restriction of short sales bars it. */
-bool passes_checks(const Mandate *mandate, const Book *book, uint64_t side,
-                   uint64_t order_type, uint64_t quantity, uint64_t price, Checked *checked);
+static inline bool is_side(uint64_t side)
+{
+    return side == BUY || side == SELL || side == SELL_SHORT || side == SELL_SHORT_EXEMPT;
+}
+
+/* An order as its member asks for it, new or replaced. */
+typedef struct {
+    uint64_t side, order_type, quantity, price;
+    uint32_t stop_price;
+} Asked;
+
+/* Whether an order passes oms.trading.risk.CHECKS, apart from its time in force. It is a limit or a
+ * market order that no restriction of short sales bars, or a stop order that must wait. */
+bool passes_checks(const Mandate *mandate, const Book *book, Asked asked, Checked *checked);
 
 /* The same for REDUCE_CHECKS. */
 bool passes_reduce_checks(const Book *book, uint32_t quantity);

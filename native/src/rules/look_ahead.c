@@ -97,7 +97,9 @@ static Meeting walk(Run *run, const Arrival *arrival, uint32_t with_minimum)
     int action = arrival->terms->self_trade_action;
     int64_t left = arrival->quantity, reserves = 0;
     uint32_t last_price = 0;
-    bool prevents = false, may_be_plain = run->sweeps_plain_orders && !arrival->is_fill_or_kill;
+    bool prevents = false;
+    bool may_be_plain =
+        run->sweeps_plain_orders && !arrival->is_fill_or_kill && !are_lasting(arrival->terms);
     size_t units = 0; /* at least what SpecialTrading would take off the command's room */
     for (Queue queue = queue_for(run, arrival); queue.slot; advance(store, arrival, &queue)) {
         /* Reserves trade after the displayed shares of their price, and before all else. */
@@ -117,8 +119,8 @@ static Meeting walk(Run *run, const Arrival *arrival, uint32_t with_minimum)
         if (!is_compact(store, queue.slot))
             return MEETS_PYTHON;
         bool is_own = is_of_own_group(store, arrival->session, arrival->terms, queue.slot);
-        bool is_plain =
-            may_be_plain && !is_own && is_plain_at_rest(&special_at(store, queue.slot)->terms);
+        bool is_plain = may_be_plain && !is_own && trades_plainly(store, queue.slot) &&
+                        is_plain_at_rest(&special_at(store, queue.slot)->terms);
         run->met++;
         if ((units += is_plain ? PLAIN_UNITS : ORDER_UNITS) > run->few_orders * ORDER_UNITS)
             return MEETS_PYTHON;

@@ -64,10 +64,10 @@ void close_order(Run *run, uint32_t slot)
     }
 }
 
-bool cancel_rest(Run *run, const Party *party, Text name, int reason, const Prevented *prevented)
+bool cancel_rest(Run *run, const Party *party, int reason, const Prevented *prevented)
 {
     party->order->status = CANCELED;
-    report_canceled(run->events, run->store, party->slot, name, reason, prevented);
+    report_canceled(run->events, run->store, party->slot, reason, prevented);
     return hold_more(party, -(int64_t)leaves_of(party->order));
 }
 
@@ -278,11 +278,10 @@ static bool trade(Run *run, const Party *incoming, const Party *resting, uint32_
 /* SpecialTrading._report_lowered, without closing the order. */
 static bool lower(Run *run, const Party *party, uint32_t quantity, Prevented prevented)
 {
-    Text name = name_of_order(run->store, party->order);
     if (quantity == leaves_of(party->order))
-        return cancel_rest(run, party, name, CANCELED_AS_SELF_TRADE, &prevented);
+        return cancel_rest(run, party, CANCELED_AS_SELF_TRADE, &prevented);
     party->order->quantity -= quantity;
-    report_reduced(run->events, run->store, party->slot, name, quantity, &prevented);
+    report_reduced(run->events, run->store, party->slot, quantity, &prevented);
     return hold_more(party, -(int64_t)quantity);
 }
 
@@ -398,7 +397,7 @@ static bool sweep_plain(Run *run, const Party *incoming, uint32_t limit, size_t 
         if (slot == NO_SLOT || !is_within(price, is_buy, limit) ||
             hidden_is_first(store, slot, first_of_side(store, &pools[true], !is_buy)) ||
             !is_compact(store, slot) || !is_plain_at_rest(&special_at(store, slot)->terms) ||
-            is_of_own_group(store, order->session, sweep.terms, slot) ||
+            !trades_plainly(store, slot) || is_of_own_group(store, order->session, sweep.terms, slot) ||
             !note_quiet_trade(&quiet, price))
             break;
         ok = meet(run, &sweep, slot);

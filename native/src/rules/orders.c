@@ -1,7 +1,6 @@
 /* Enter, replace and cancel: oms/handlers/ is the reference, and both make the same bytes and the
  * same state. A handler returns LEFT_TO_PYTHON only before it has changed anything. */
 #include "accounts.h"
-#include "margin.h"
 #include "run.h"
 
 /* --- sessions --------------------------------------------------------------------------------- */
@@ -41,8 +40,7 @@ static bool may_be_repeated(const Run *run, const SessionOrders *session, const 
     return is_kept;
 }
 
-/* Use up the name and the number of a request. Returns the entry of the name. */
-static uint32_t use_up(SessionOrders *session, const Command *command)
+uint32_t use_up(SessionOrders *session, const Command *command)
 {
     bool fits = true;
     if (command->is_numbered) {
@@ -57,11 +55,17 @@ static uint32_t use_up(SessionOrders *session, const Command *command)
     return names_add(&session->names, command->name, command->name_hash);
 }
 
+static bool is_unrestricted(const SessionOrders *session, const Mandate *mandate)
+{
+    return IS_TRUE(session->object, Session, takes_orders) &&
+           PyTuple_GET_SIZE(FIELD(mandate->object, Mandate, statuses)) == 0;
+}
+
 /* Whether refusal_of_session has no objection to orders in this instrument. */
 static bool takes_orders(const SessionOrders *session, const Mandate *mandate, const Book *book)
 {
     PyObject *object = session->object, *statuses = FIELD(mandate->object, Mandate, statuses);
-    if (IS_TRUE(object, Session, takes_orders) && PyTuple_GET_SIZE(statuses) == 0)
+    if (is_unrestricted(session, mandate))
         return true;
     if (!IS_TRUE(object, Session, order_entry_enabled) ||
         IS_TRUE(object, Session, is_short_of_disk) ||
@@ -78,11 +82,6 @@ static bool takes_orders(const SessionOrders *session, const Mandate *mandate, c
     }
     Py_DECREF(all);
     return !applies;
-}
-
-static const Text *memo_of(const Command *command)
-{
-    return command->is_numbered || command->memo.size > 0 ? &command->memo : NULL;
 }
 
 /* --- the turn of a new or a replaced order ---------------------------------------------------- */
@@ -111,8 +110,9 @@ static bool hidden_bid_passes(PyObject *position, int side, const Checked *check
                           held_at(false, leaves_qty, checked->highest_price, checked->limit)));
 }
 
-/* Let the remainder of an order rest. A new one is open from now on. */
-static bool rest_open(Run *run, Party *party, uint64_t replaced)
+/* A new order is open from now on, and its position holds it. A replaced one may expire at another
+ * time. */
+static bool keep_open(Run *run, Party *party)
 {
     Record *order = party->order;
     if (!party->is_held) {
@@ -123,14 +123,15 @@ static bool rest_open(Run *run, Party *party, uint64_t replaced)
     if (!(order->flags & OPEN))
         add_open(run->store, order->session, party->slot, order_id_of(run->store, order));
     order->flags |= party->position ? COUNTED : 0;
-    rest(run, party->slot, replaced);
+    if (order->flags & WITH_TERMS)
+        set_expiry(run->store, party->slot,
+                   special_at(run->store, party->slot)->terms.expire_time_ns);
     return true;
 }
 
 /* SpecialTrading._trade_and_rest, then `settle`. `replaced` is the reference number under which
  * the order was displayed, or 0. */
-static Outcome take_turn(Run *run, Party *party, Text name, uint32_t limit, Meeting meeting,
-                         uint64_t replaced)
+static Outcome take_turn(Run *run, Party *party, uint32_t limit, Meeting meeting, uint64_t replaced)
 {
     const Record *order = party->order;
     if (replaced &&
@@ -143,15 +144,27 @@ static Outcome take_turn(Run *run, Party *party, Text name, uint32_t limit, Meet
     if (sweeps && !sweep(run, party, limit))
         return RAISED;
     if (order->status != CANCELED && leaves_of(order) > 0) {
-        if (meeting != WOULD_TAKE && order->order_type == LIMIT && may_rest(order->time_in_force))
-            return rest_open(run, party, replaced) ? settle(run) : RAISED;
+        if (meeting != WOULD_TAKE && order->order_type == LIMIT && may_rest(order->time_in_force)) {
+            if (!keep_open(run, party))
+                return RAISED;
+            rest(run, party->slot, replaced);
+            return settle(run);
+        }
         int reason = meeting == WOULD_TAKE ? CANCELED_AS_POST_ONLY
                                            : residual_reason(run->market.book, order);
-        if (!cancel_rest(run, party, name, reason, NULL))
+        if (!cancel_rest(run, party, reason, NULL))
             return RAISED;
     }
     close_order(run, party->slot);
     return settle(run);
+}
+
+/* SpecialTrading._place and `settle` for a stop order. `let_stop_wait` must follow. */
+static Outcome place_stop(Run *run, Party *party)
+{
+    special_place(run->store, party->slot)->held_price = party->position ? party->held_price : 0;
+    join_set(run->store, party->order->book, SPECIAL_SET, party->slot);
+    return keep_open(run, party) ? settle(run) : RAISED;
 }
 
 static void set_terms(Store *store, uint32_t slot, const Terms *terms)
@@ -161,85 +174,134 @@ static void set_terms(Store *store, uint32_t slot, const Terms *terms)
     *special_place(store, slot) = (Special){.terms = *terms, .limit = order->price};
 }
 
+/* What a new or replaced order would meet. Python gets one that could pass a venue's price. */
+static Meeting meeting_of(Run *run, uint64_t order_type, const Arrival *arrival)
+{
+    if (is_stop(order_type))
+        return MEETS_NOTHING;
+    return is_within_away_prices(&run->market, arrival->is_buy, arrival->limit)
+               ? look_ahead(run, arrival)
+               : MEETS_PYTHON;
+}
+
+static Refusal would_trade(const Command *command)
+{
+    return (Refusal){POST_ONLY_WOULD_TRADE, number_fact(command->price), text_fact(NO_TEXT)};
+}
+
 /* --- new orders ------------------------------------------------------------------------------- */
 
-static uint32_t accept_order(Run *run, const Command *command)
+static uint32_t accept_order(Run *run, const Command *command, const Terms *terms)
 {
     Store *store = run->store;
     uint32_t slot = new_slot(store);
     Record *order = record_at(store, slot);
+    bool ends_with_the_day = command->is_numbered && command->time_in_force == GTD;
     order->id_offset = order->reference_offset = ++run->last_offset;
     order->book = (uint16_t)command->book;
     order->side = (uint8_t)command->side;
     order->order_type = (uint8_t)command->order_type;
-    order->time_in_force = (uint8_t)command->time_in_force;
+    order->time_in_force = ends_with_the_day ? DAY : (uint8_t)command->time_in_force;
     order->quantity = (uint32_t)command->quantity;
     order->price = (uint32_t)command->price;
     order->group_id = (uint16_t)command->group_id;
     if (command->has_terms)
-        set_terms(store, slot, &command->terms.values);
+        set_terms(store, slot, terms);
     set_target(store, command->session, use_up(store->sessions[command->session], command), slot);
     set_mandate(store, slot, command->mandate);
     report_accepted(run->events, store, slot, command->name, memo_of(command));
     return slot;
 }
 
+/* The terms of a new order, if they pass. A numbered one states how long it lasts:
+ * numbered_orders.with_end_of_life. */
+static bool read_terms(const Run *run, const Command *command, const Checked *checked, Terms *terms)
+{
+    if (!command->has_terms)
+        return command->time_in_force != GTD && !is_stop(command->order_type);
+    *terms = command->terms.values;
+    if (command->is_numbered && terms->expire_time_ns &&
+        __builtin_add_overflow(terms->expire_time_ns, run->now_ns, &terms->expire_time_ns))
+        return false;
+    return terms_pass(terms,
+                      &(Circumstances){command->order_type, command->time_in_force,
+                                       command->quantity, checked->lot_size, checked->tick_size,
+                                       run->now_ns});
+}
+
+/* Let the account hold an order that has passed all other checks, and give it its turn. */
+static Outcome admit(Run *run, const Command *command, const Terms *terms, const Checked *checked,
+                     Meeting meeting)
+{
+    /* A numbered order that would take is accepted and canceled, and its account never sees it. */
+    PyObject *guard = meeting == WOULD_TAKE ? NULL : guard_of(command->mandate);
+    PyObject *position = NULL;
+    if (guard) {
+        int side = (int)command->side;
+        int64_t quantity = (int64_t)command->quantity, value = quantity * checked->held_price;
+        Held held = held_at(side == BUY, quantity, checked->held_price, checked->limit);
+        if (!(position = position_in(guard, FIELD(run->market.book->object, Listing, symbol))))
+            return RAISED;
+        if (!(margin_passes(position, side == BUY, (Held){0}, held) &&
+              hidden_bid_passes(position, side, checked, quantity, quantity, value) &&
+              entry_passes(guard, position, command, checked->held_price, run->now_ns)))
+            return reject_by_account(run, command, position, held);
+    }
+    uint32_t slot = accept_order(run, command, terms);
+    /* SpecialTrading lets the position hold an order before it trades, match_new_order after.
+     * A sale that holds a higher bid returns to its limit before it rests, so that is left out. */
+    Party party = {
+        .slot = slot,
+        .order = record_at(run->store, slot),
+        .position = position,
+        .held_price = command->order_type == LIMIT ? (uint32_t)command->price : checked->held_price,
+        .is_held = command->has_terms || !run->market.is_plain || run->met > run->few_orders,
+        .limit = (uint32_t)command->price};
+    if ((position && !count_order(position)) || !hold_more(&party, party.order->quantity))
+        return RAISED;
+    if (!is_stop(command->order_type))
+        return take_turn(run, &party, checked->limit, meeting, 0);
+    Outcome outcome = place_stop(run, &party);
+    return outcome != RAISED && let_stop_wait(run->store, slot) ? outcome : RAISED;
+}
+
 static Outcome enter(Run *run, const Command *command)
 {
-    static const Terms no_terms;
-    Store *store = run->store;
-    SessionOrders *session = store->sessions[command->session];
-    const Book *book = store->books[command->book];
-    const Terms *terms = command->has_terms ? &command->terms.values : &no_terms;
+    const SessionOrders *session = run->store->sessions[command->session];
     uint64_t time_in_force = command->time_in_force;
+    if (command->group_id > UINT16_MAX || !is_new(run, session, command) ||
+        may_be_repeated(run, session, command))
+        return LEFT_TO_PYTHON;
+    if (command->book == NO_BOOK) {
+        Refusal unknown = {UNKNOWN_SYMBOL, text_fact(command->symbol), text_fact(NO_TEXT)};
+        return is_unrestricted(session, command->mandate) ? reject(run, command, unknown)
+                                                          : LEFT_TO_PYTHON;
+    }
+    const Book *book = run->store->books[command->book];
+    if (!read_market(book, &run->market) || !takes_orders(session, command->mandate, book) ||
+        !(may_rest(time_in_force) || time_in_force == IOC || time_in_force == FOK))
+        return LEFT_TO_PYTHON;
+    Asked asked = {command->side, command->order_type, command->quantity, command->price,
+                   command->has_terms ? command->terms.values.stop_price : 0};
     Checked checked;
-    if (!read_market(book, &run->market) || command->group_id > UINT16_MAX ||
-        !(may_rest(time_in_force) || time_in_force == IOC || time_in_force == FOK) ||
-        !takes_orders(session, command->mandate, book) ||
-        !passes_checks(command->mandate, book, command->side, command->order_type,
-                       command->quantity, command->price, &checked) ||
-        !is_within_away_prices(&run->market, command->side == BUY, checked.limit) ||
-        (command->has_terms && !terms_pass(terms, command->price && may_rest(time_in_force),
-                                           command->quantity, checked.lot_size)) ||
-        !is_new(run, session, command) || may_be_repeated(run, session, command))
+    Terms terms = {0};
+    if (!passes_checks(command->mandate, book, asked, &checked))
+        return reject_by_checks(run, command);
+    if (!read_terms(run, command, &checked, &terms))
         return LEFT_TO_PYTHON;
     Meeting meeting =
-        look_ahead(run, &(Arrival){command->session, checked.limit, (uint32_t)command->quantity,
-                                   command->side == BUY, terms, time_in_force == FOK});
+        meeting_of(run, command->order_type,
+                   &(Arrival){command->session, checked.limit, (uint32_t)command->quantity,
+                              command->side == BUY, &terms, time_in_force == FOK});
     if (meeting == MEETS_PYTHON || (meeting == MEETS_OWN_GROUP && time_in_force == FOK))
         return LEFT_TO_PYTHON;
     /* oms.trading.band_pauses.insists */
-    if (!command->price && meeting == MEETS_NOTHING && may_rest(time_in_force) &&
+    if (command->order_type == MARKET && meeting == MEETS_NOTHING && may_rest(time_in_force) &&
         best_price_of(&book->pools[false], command->side != BUY))
         return LEFT_TO_PYTHON;
-    if (meeting == WOULD_TAKE && !command->is_numbered) {
-        use_up(session, command);
-        report_rejected(run->events, store, command, POST_ONLY_WOULD_TRADE, command->price);
-        return DONE;
-    }
-    /* A numbered order that would take is accepted and canceled, and its account never sees it. */
-    PyObject *guard = meeting == WOULD_TAKE ? NULL : guard_of(command->mandate);
-    PyObject *symbol = FIELD(book->object, Listing, symbol);
-    PyObject *position = guard ? position_of(guard, symbol) : NULL;
-    int side = (int)command->side;
-    int64_t quantity = (int64_t)command->quantity, value = quantity * checked.held_price;
-    Held held = held_at(side == BUY, quantity, checked.held_price, checked.limit);
-    if (guard && !(position && margin_passes(position, side == BUY, (Held){0}, held) &&
-                   hidden_bid_passes(position, side, &checked, quantity, quantity, value) &&
-                   entry_passes(guard, position, symbol, side, quantity, (int64_t)command->price,
-                                checked.held_price, run->now_ns)))
-        return LEFT_TO_PYTHON;
-
-    uint32_t slot = accept_order(run, command);
-    /* SpecialTrading lets the position hold an order before it trades, match_new_order after.
-     * A sale that holds a higher bid returns to its limit before it rests, so that is left out. */
-    uint32_t held_price = command->price ? (uint32_t)command->price : checked.held_price;
-    bool is_special = command->has_terms || !run->market.is_plain || run->met > run->few_orders;
-    Party party = {slot,       record_at(store, slot), position,
-                   held_price, is_special,             (uint32_t)command->price};
-    if ((position && !count_order(position)) || !hold_more(&party, party.order->quantity))
-        return RAISED;
-    return take_turn(run, &party, command->name, checked.limit, meeting, 0);
+    if (meeting == WOULD_TAKE && !command->is_numbered)
+        return reject(run, command, would_trade(command));
+    return admit(run, command, &terms, &checked, meeting);
 }
 
 /* --- cancels and reductions ------------------------------------------------------------------- */
@@ -258,13 +320,18 @@ static uint64_t take_out(Run *run, uint32_t slot)
     return place == BOOKED ? reference_of(store, order) : 0;
 }
 
-/* The names are those of OrderCanceled. */
-static Outcome cancel(Run *run, uint32_t slot, Text name, Text original, Text memo)
+/* The command is a cancel, or a numbered reduction, which has no name. */
+static Outcome cancel(Run *run, const Command *command, uint32_t slot)
 {
     Party party = party_of(run->store, slot);
     uint64_t displayed = take_out(run, slot);
     party.order->status = CANCELED;
-    report_canceled_by_user(run->events, run->store, slot, name, original, memo);
+    if (command->is_numbered) {
+        report_canceled(run->events, run->store, slot, CANCELED_BY_USER, NULL);
+    } else {
+        use_up(run->store->sessions[command->session], command);
+        report_canceled_by_name(run->events, run->store, slot, command->name, command->memo);
+    }
     if (!hold_more(&party, -(int64_t)leaves_of(party.order)))
         return RAISED;
     if (displayed)
@@ -273,11 +340,19 @@ static Outcome cancel(Run *run, uint32_t slot, Text name, Text original, Text me
     return settle(run);
 }
 
-static void rename_order(Store *store, const Command *command, uint32_t slot)
+/* Use up the name of a replace, give it to the order unless that keeps its own, and report. */
+static void confirm_replace(Run *run, const Command *command, uint32_t slot)
 {
+    Store *store = run->store;
+    const Record *order = record_at(store, slot);
     uint32_t entry = use_up(store->sessions[command->session], command);
-    set_target(store, command->session, record_at(store, slot)->name, NAMES_NO_ORDER);
-    set_target(store, command->session, entry, slot);
+    Text original = name_of_order(store, order);
+    if (command->renames) {
+        set_target(store, command->session, order->name, NAMES_NO_ORDER);
+        set_target(store, command->session, entry, slot);
+    }
+    report_replaced(run->events, store, slot, name_of_order(store, order), original,
+                    memo_of(command));
 }
 
 /* SpecialTrading.reduce: the order keeps its place, and an iceberg loses its reserve first. The
@@ -296,13 +371,10 @@ static Outcome reduce(Run *run, const Command *command, uint32_t slot)
         special_place(store, slot)->shown_qty = leaves_of(order);
     if (!hold_more(&party, -(int64_t)canceled_qty))
         return RAISED;
-    if (command->is_numbered) {
-        report_reduced(run->events, store, slot, command->original, canceled_qty, NULL);
-    } else {
-        rename_order(store, command, slot);
-        report_replaced(run->events, store, slot, command->name, command->original,
-                        memo_of(command));
-    }
+    if (command->is_numbered)
+        report_reduced(run->events, store, slot, canceled_qty, NULL);
+    else
+        confirm_replace(run, command, slot);
     uint32_t unshown_qty = shown_before - shown_of(store, slot);
     if (unshown_qty && (order->flags & (BOOKED | BOOKED_HIDDEN)) == BOOKED)
         REPORT_PUBLIC(run->events, BOOK_REDUCED, run->market.stock_locate,
@@ -317,145 +389,186 @@ static Terms terms_after(const Command *command, const Terms *terms)
 {
     static const TermsChange displayed = {.said = 1 << TERM_INSTRUCTIONS,
                                           .kept = POST_ONLY | ALL_OR_NONE};
-    if (command->has_terms)
-        return changed_terms(terms, &command->terms);
-    return command->is_numbered ? changed_terms(terms, &displayed) : *terms;
+    if (!command->has_terms)
+        return command->is_numbered ? changed_terms(terms, &displayed) : *terms;
+    Terms after = changed_terms(terms, &command->terms);
+    if (command->time_in_force == SAME_TIME_IN_FORCE && !after.expire_time_ns)
+        after.expire_time_ns = terms->expire_time_ns;
+    return after;
 }
 
 /* A replace that costs the order its place: it arrives like a new one. `terms` is NULL for an
  * order that has none and gets none. */
 static Outcome move(Run *run, const Command *command, Party *party, const Terms *terms,
-                    Meeting meeting)
+                    uint32_t held_price, Meeting meeting)
 {
     Store *store = run->store;
     Record *order = party->order;
     int64_t leaves_qty = (int64_t)command->quantity - order->cum_qty;
-    int64_t more_value = leaves_qty * ((int64_t)command->price - order->price);
+    int64_t more_value = leaves_qty * ((int64_t)held_price - party->held_price);
     bool is_buy = order->side == BUY;
     Held before = held_at(is_buy, -leaves_qty, party->held_price, party->limit);
-    Held after = held_at(is_buy, leaves_qty, (int64_t)command->price, (int64_t)command->price);
+    Held after = held_at(is_buy, leaves_qty, held_price, (int64_t)command->price);
     if (!hold_more(party, leaves_qty - leaves_of(order)) ||
         (party->position &&
          !(count_price(party->position, before) && count_price(party->position, after) &&
            position_hold(party->position, is_buy, 0, more_value) && update_need(party->position))))
         return RAISED;
-    party->limit = (uint32_t)command->price;
     uint64_t displayed = take_out(run, party->slot);
     order->reference_offset = ++run->last_offset;
     order->quantity = (uint32_t)command->quantity;
-    order->price = party->held_price = (uint32_t)command->price;
+    order->price = party->limit = (uint32_t)command->price;
+    party->held_price = held_price;
     if (terms) {
         leave_set(store, SPECIAL_SET, party->slot);
         set_terms(store, party->slot, terms);
     }
-    rename_order(store, command, party->slot);
-    report_replaced(run->events, store, party->slot, command->name, command->original,
-                    memo_of(command));
-    return take_turn(run, party, command->name, order->price, meeting, displayed);
+    confirm_replace(run, command, party->slot);
+    return is_stop(order->order_type) ? place_stop(run, party)
+                                      : take_turn(run, party, order->price, meeting, displayed);
+}
+
+/* Whether a replace leaves an order of a kind that the core can replace, and of the same kind. */
+static bool keeps_kind(const Store *store, const Command *command, uint32_t slot,
+                       const Terms *terms)
+{
+    const Record *order = record_at(store, slot);
+    const Terms *before = &special_at(store, slot)->terms;
+    bool keeps_time = command->time_in_force == order->time_in_force ||
+                      (command->time_in_force == SAME_TIME_IN_FORCE && command->kind == REPLACE_ORDER);
+    /* A numbered replace has rules of its own for lasting terms. */
+    bool may_last = !command->is_numbered && (order->time_in_force == GTD || !before->expire_time_ns);
+    return keeps_time && command->order_type == order->order_type &&
+           (order->order_type == LIMIT || is_waiting_stop(store, slot)) &&
+           (may_last || !(are_lasting(before) || are_lasting(terms))) &&
+           !(command->has_terms && command->terms.side && command->terms.side != order->side);
+}
+
+/* refusal_of_replace_by_account finds nothing. */
+static bool account_covers(const Run *run, PyObject *guard, const Party *party,
+                           const Checked *checked, int64_t leaves_qty)
+{
+    int side = party->order->side;
+    int64_t held_qty = leaves_of(party->order), more_shares = leaves_qty - held_qty;
+    int64_t more_value = leaves_qty * checked->held_price - held_qty * party->held_price;
+    return party->position &&
+           margin_passes(party->position, side == BUY,
+                         held_at(side == BUY, held_qty, party->held_price, party->limit),
+                         held_at(side == BUY, leaves_qty, checked->held_price, checked->limit)) &&
+           hidden_bid_passes(party->position, side, checked, leaves_qty, more_shares, more_value) &&
+           replace_passes(guard, party->position, side, more_shares, more_value, run->now_ns);
 }
 
 static Outcome replace(Run *run, const Command *command, uint32_t slot)
 {
     Store *store = run->store;
-    SessionOrders *session = store->sessions[command->session];
-    const Record *order = record_at(store, slot);
     const Mandate *mandate = mandate_at(store, slot);
+    const Record *order = record_at(store, slot);
     const Book *book = run->market.book;
-    bool keeps_time = command->time_in_force == order->time_in_force ||
-                      (command->time_in_force == SAME_TIME_IN_FORCE && !command->is_numbered);
-    if (command->order_type != LIMIT || order->order_type != LIMIT || !keeps_time ||
-        command->quantity <= order->cum_qty ||
-        (command->has_terms && command->terms.side && command->terms.side != order->side) ||
-        !takes_orders(session, mandate, book))
-        return LEFT_TO_PYTHON;
     const Terms terms = terms_after(command, &special_at(store, slot)->terms);
+    if (!keeps_kind(store, command, slot, &terms) || command->quantity <= order->cum_qty ||
+        !takes_orders(store->sessions[command->session], mandate, book))
+        return LEFT_TO_PYTHON;
     bool keeps_terms = terms_equal(&terms, &special_at(store, slot)->terms);
-    if (!command->is_numbered && keeps_terms && command->price == order->price &&
-        command->quantity < order->quantity)
-        return passes_reduce_checks(book, (uint32_t)command->quantity) ? reduce(run, command, slot)
-                                                                       : LEFT_TO_PYTHON;
+    if (!command->is_numbered && keeps_terms && command->price == order->price) {
+        if (command->quantity < order->quantity)
+            return passes_reduce_checks(book, (uint32_t)command->quantity)
+                       ? reduce(run, command, slot)
+                       : LEFT_TO_PYTHON;
+        if (command->quantity == order->quantity && command->kind == CHANGE_ORDER) {
+            confirm_replace(run, command, slot);
+            return DONE;
+        }
+    }
     bool has_terms = order->flags & WITH_TERMS || !keeps_terms;
     uint32_t leaves_qty = (uint32_t)command->quantity - order->cum_qty;
+    Asked asked = {order->side, order->order_type, command->quantity, command->price,
+                   terms.stop_price};
     Checked checked;
-    if (!passes_checks(mandate, book, order->side, LIMIT, command->quantity, command->price,
-                       &checked) ||
-        !is_within_away_prices(&run->market, order->side == BUY, checked.limit) ||
+    if (!passes_checks(mandate, book, asked, &checked) ||
         cum_value_at(store, slot) + (wide)leaves_qty * checked.highest_price > checked.most_value ||
-        (has_terms && !terms_pass(&terms, true, leaves_qty, checked.lot_size)))
+        (has_terms &&
+         !terms_pass(&terms, &(Circumstances){order->order_type, order->time_in_force, leaves_qty,
+                                              checked.lot_size, checked.tick_size, run->now_ns})))
         return LEFT_TO_PYTHON;
-    Meeting meeting = look_ahead(run, &(Arrival){command->session, checked.limit, leaves_qty,
-                                                 order->side == BUY, &terms, false});
+    Meeting meeting = meeting_of(
+        run, order->order_type,
+        &(Arrival){command->session, checked.limit, leaves_qty, order->side == BUY, &terms, false});
     if (meeting == MEETS_PYTHON)
         return LEFT_TO_PYTHON;
-    if (meeting == WOULD_TAKE && !command->is_numbered) {
-        use_up(session, command);
-        report_change_refused(run->events, store, command, slot, order->status,
-                              POST_ONLY_WOULD_TRADE, command->price);
-        return DONE;
-    }
+    if (meeting == WOULD_TAKE && !command->is_numbered)
+        return refuse_change(run, command, slot, would_trade(command));
     Party party = party_of(store, slot);
     PyObject *guard = meeting == WOULD_TAKE ? NULL : guard_of(mandate);
-    int64_t held_qty = leaves_of(order);
-    int64_t more_shares = leaves_qty - held_qty;
-    int64_t more_value = leaves_qty * (int64_t)checked.held_price - held_qty * order->price;
-    bool is_buy = order->side == BUY;
-    if (guard && party.position &&
-        !margin_passes(party.position, is_buy,
-                       held_at(is_buy, held_qty, party.held_price, party.limit),
-                       held_at(is_buy, leaves_qty, checked.held_price, checked.limit)))
+    if (guard && !account_covers(run, guard, &party, &checked, leaves_qty))
         return LEFT_TO_PYTHON;
-    if (guard && !(party.position &&
-                   hidden_bid_passes(party.position, order->side, &checked, leaves_qty, more_shares,
-                                     more_value) &&
-                   replace_passes(guard, party.position, order->side, more_shares, more_value,
-                                  run->now_ns)))
-        return LEFT_TO_PYTHON;
-    return move(run, command, &party, has_terms ? &terms : NULL, meeting);
+    uint32_t held_price = order->order_type == LIMIT ? (uint32_t)asked.price : checked.held_price;
+    return move(run, command, &party, has_terms ? &terms : NULL, held_price, meeting);
 }
 
-/* A named request about an order that is closed; `target` is its slot or its final status. */
-static Outcome refuse_as_too_late(Run *run, const Command *command, uint32_t target)
+/* A ChangeOrder is a replace in which the order supplies all that is left out. */
+static Outcome replace_by_id(Run *run, const Command *command, uint32_t slot)
 {
-    const Record *order = target >= FIRST_SLOT ? record_at(run->store, target) : NULL;
-    uint32_t status = order ? order->status : target;
-    use_up(run->store->sessions[command->session], command);
-    report_change_refused(run->events, run->store, command, order ? target : NO_SLOT, status,
-                          TOO_LATE, status);
-    return DONE;
+    const Record *order = record_at(run->store, slot);
+    Command whole = *command;
+    whole.order_type = order->order_type;
+    if (whole.quantity == UNCHANGED)
+        whole.quantity = order->quantity;
+    if (whole.price == UNCHANGED)
+        whole.price = order->price;
+    if (whole.time_in_force == UNCHANGED)
+        whole.time_in_force = order->time_in_force;
+    return replace(run, &whole, slot);
+}
+
+/* A command about an order that is open and compact. */
+static Outcome change_open(Run *run, const Command *command, uint32_t slot)
+{
+    const Record *order = record_at(run->store, slot);
+    bool states_order = !command->is_numbered && !is_by_id(command);
+    if (!read_market(run->store->books[order->book], &run->market) ||
+        !agrees_with_order_id(command, order_id_of(run->store, order)) ||
+        (command->account.size > 0 && command->mandate != mandate_at(run->store, slot)) ||
+        (states_order && (command->book != order->book || command->side != order->side)))
+        return LEFT_TO_PYTHON;
+    if (is_cancel(command))
+        return cancel(run, command, slot);
+    if (command->kind == CHANGE_ORDER)
+        return replace_by_id(run, command, slot);
+    if (command->kind != REDUCE_NUMBERED_ORDER)
+        return replace(run, command, slot);
+    if (command->quantity <= order->cum_qty)
+        return cancel(run, command, slot);
+    return command->quantity < order->quantity ? reduce(run, command, slot) : DONE;
+}
+
+/* No result shows that a stop order has left Listing.stops and returned, so Python can still carry
+ * out the command afterwards. */
+static Outcome change_stop(Run *run, const Command *command, uint32_t slot)
+{
+    Store *store = run->store;
+    if (!take_stop(store, slot))
+        return RAISED;
+    Outcome outcome = is_compact(store, slot) ? change_open(run, command, slot) : LEFT_TO_PYTHON;
+    if (outcome == RAISED || !(record_at(store, slot)->flags & OPEN))
+        return outcome;
+    return let_stop_wait(store, slot) ? outcome : RAISED;
 }
 
 /* A command about an order that exists, or did. */
 static Outcome change(Run *run, const Command *command)
 {
     Store *store = run->store;
-    SessionOrders *session = store->sessions[command->session];
-    uint32_t entry = names_find(&session->names, command->original, command->original_hash);
-    uint32_t slot = entry == NO_ENTRY ? NAMES_NO_ORDER : *target_of(&session->names, entry);
-    if (command->kind == REDUCE_NUMBERED_ORDER ? command->days_before != run->days_before
-                                               : !is_new(run, session, command))
+    if (command->kind == REDUCE_NUMBERED_ORDER
+            ? command->days_before != run->days_before
+            : !is_new(run, store->sessions[command->session], command))
         return LEFT_TO_PYTHON;
+    uint32_t slot = original_of(store, command);
     if (slot >= FIRST_SLOT && !is_compact(store, slot))
-        return LEFT_TO_PYTHON;
-    if (slot < FIRST_SLOT || record_at(store, slot)->flags & CLOSED) {
-        if (command->is_numbered)
-            return DONE;
-        return slot == NAMES_NO_ORDER ? LEFT_TO_PYTHON : refuse_as_too_late(run, command, slot);
-    }
-    const Record *order = record_at(store, slot);
-    if (!read_market(store->books[order->book], &run->market) ||
-        !agrees_with_order_id(command, order_id_of(store, order)) ||
-        (command->account.size > 0 && command->mandate != mandate_at(store, slot)) ||
-        (!command->is_numbered && (command->book != order->book || command->side != order->side)))
-        return LEFT_TO_PYTHON;
-    if (command->kind == CANCEL_ORDER) {
-        use_up(session, command);
-        return cancel(run, slot, command->name, command->original, command->memo);
-    }
-    if (command->kind != REDUCE_NUMBERED_ORDER)
-        return replace(run, command, slot);
-    if (command->quantity <= order->cum_qty)
-        return cancel(run, slot, command->original, NO_TEXT, NO_TEXT);
-    return command->quantity < order->quantity ? reduce(run, command, slot) : DONE;
+        return is_fixed_stop(store, slot) ? change_stop(run, command, slot) : LEFT_TO_PYTHON;
+    if (slot < FIRST_SLOT || record_at(store, slot)->flags & CLOSED)
+        return command->is_numbered ? DONE : refuse_as_gone(run, command, slot);
+    return change_open(run, command, slot);
 }
 
 Outcome handle(Run *run, const Command *command)

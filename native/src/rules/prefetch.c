@@ -11,13 +11,17 @@ enum { STEPS = 4, SUBJECT_STEPS = 5 };
 static void prefetch_original(const Store *store, const Command *command, int step, uint32_t *found)
 {
     const SessionOrders *session = store->sessions[command->session];
+    if (step == 0 && is_by_id(command)) {
+        *found = open_slot_of(session, command->id);
+        return;
+    }
     if (step == 0) {
         *found = names_guess(&session->names, command->original_hash);
         if (*found != NO_ENTRY)
             prefetch(target_of(&session->names, *found));
         return;
     }
-    if (step == 1 && *found != NO_ENTRY)
+    if (step == 1 && *found != NO_ENTRY && !is_by_id(command))
         *found = *target_of(&session->names, *found);
     if (*found < FIRST_SLOT)
         return;
@@ -35,6 +39,8 @@ static void prefetch_original(const Store *store, const Command *command, int st
 /* Block of the ladder, level, then the last order of the level. */
 static void prefetch_price(const Store *store, const Command *command, int step, uint32_t *found)
 {
+    if (command->book == NO_BOOK)
+        return;
     bool is_buy = command->side == BUY;
     const Ladder *ladder = &store->books[command->book]->pools[false].sides[is_buy];
     uint32_t rank = rank_of(is_buy, (uint32_t)command->price);
@@ -67,7 +73,7 @@ typedef struct {
 /* `slot` is that of the order which the command names, if it names one. */
 static Subject subject_of(const Store *store, const Command *command, uint32_t slot)
 {
-    if (command->kind == FOR_PYTHON)
+    if (command->kind == FOR_PYTHON || (!has_original(command) && command->book == NO_BOOK))
         return (Subject){0};
     if (!has_original(command))
         return (Subject){store->books[command->book], command->side == BUY, command->mandate,

@@ -54,21 +54,47 @@ static inline uint8_t *write_end(uint8_t *at, const Store *store, uint32_t slot,
     return memo ? write_bin(at, *memo) : at;
 }
 
-/* The last field of an event about a self-trade that was prevented. */
+/* The optional fields of the later reports about an order. */
+enum { LONGEST_TAIL = 8 * LONGEST_HEAD + LONGEST_TERMS };
+
+/* reports.with_lasting_terms: the terms if each report repeats them, or else NULL. */
+static inline const Terms *lasting_terms_of(const Store *store, uint32_t slot)
+{
+    const Terms *terms = &special_at(store, slot)->terms;
+    return are_lasting(terms) ? terms : NULL;
+}
+
+static inline uint8_t *write_lasting(uint8_t *at, const Terms *lasting)
+{
+    return lasting ? write_terms(at, lasting) : write_array(at, 0);
+}
+
+/* A self-trade that was prevented. */
 typedef struct {
     uint32_t quantity, price;
     int liquidity, action;
 } Prevented;
 
-enum { LONGEST_PREVENTED = 5 * LONGEST_HEAD };
-
 static inline uint8_t *write_prevented(uint8_t *at, const Prevented *prevented)
 {
     if (prevented == NULL)
-        return at;
+        return write_array(at, 0);
     at = write_unsigned(write_unsigned(write_array(at, 4), prevented->quantity), prevented->price);
     at = write_unsigned(at, (uint64_t)prevented->liquidity);
     return write_unsigned(at, (uint64_t)prevented->action);
+}
+
+/* OrderCanceled and OrderReduced go on with `prevented` and `terms`, as far as they have them. */
+static inline size_t fields_of_tail(const Prevented *prevented, const Terms *lasting)
+{
+    return lasting ? 2 : prevented != NULL;
+}
+
+static inline uint8_t *write_tail(uint8_t *at, const Prevented *prevented, const Terms *lasting)
+{
+    if (prevented || lasting)
+        at = write_prevented(at, prevented);
+    return lasting ? write_terms(at, lasting) : at;
 }
 
 static inline void report_accepted(Events *events, const Store *store, uint32_t slot, Text name,
@@ -93,44 +119,56 @@ static inline void report_replaced(Events *events, const Store *store, uint32_t 
 }
 
 /* `prevented` may be NULL, here and below. */
-static inline void report_reduced(Events *events, const Store *store, uint32_t slot, Text name,
+static inline void report_reduced(Events *events, const Store *store, uint32_t slot,
                                   uint32_t canceled_qty, const Prevented *prevented)
 {
-    uint8_t *at = begin_order_event(events, store, ORDER_REDUCED, slot, name,
-                                    leaves_of(record_at(store, slot)), 1 + (prevented != NULL),
-                                    LONGEST_PREVENTED);
-    end_event(events, write_prevented(write_unsigned(at, canceled_qty), prevented));
+    const Record *order = record_at(store, slot);
+    const Terms *lasting = lasting_terms_of(store, slot);
+    uint8_t *at =
+        begin_order_event(events, store, ORDER_REDUCED, slot, name_of_order(store, order),
+                          leaves_of(order), 1 + fields_of_tail(prevented, lasting), LONGEST_TAIL);
+    end_event(events, write_tail(write_unsigned(at, canceled_qty), prevented, lasting));
 }
 
-static inline void report_canceled(Events *events, const Store *store, uint32_t slot, Text name,
-                                   int reason, const Prevented *prevented)
+static inline void report_canceled(Events *events, const Store *store, uint32_t slot, int reason,
+                                   const Prevented *prevented)
 {
+    const Record *order = record_at(store, slot);
+    const Terms *lasting = lasting_terms_of(store, slot);
+    uint8_t *at = begin_order_event(events, store, ORDER_CANCELED, slot, name_of_order(store, order),
+                                    0, 3 + fields_of_tail(prevented, lasting), LONGEST_TAIL);
+    at = write_unsigned(write_str(at, NO_TEXT), leaves_of(order));
+    end_event(events, write_tail(write_unsigned(at, (uint64_t)reason), prevented, lasting));
+}
+
+/* OrderCanceled for a request with a name of its own. `prevented`, `terms` and `link` precede a
+ * memo. */
+static inline void report_canceled_by_name(Events *events, const Store *store, uint32_t slot,
+                                           Text name, Text memo)
+{
+    const Record *order = record_at(store, slot);
+    const Terms *lasting = lasting_terms_of(store, slot);
+    Text original = name_of_order(store, order);
     uint8_t *at = begin_order_event(events, store, ORDER_CANCELED, slot, name, 0,
-                                    3 + (prevented != NULL), LONGEST_PREVENTED);
-    at = write_str(at, NO_TEXT);
-    at = write_unsigned(at, leaves_of(record_at(store, slot)));
-    end_event(events, write_prevented(write_unsigned(at, (uint64_t)reason), prevented));
-}
-
-/* OrderCanceled for a member's request. Empty `prevented`, `terms` and `link` precede a memo. */
-static inline void report_canceled_by_user(Events *events, const Store *store, uint32_t slot,
-                                           Text name, Text original, Text memo)
-{
-    uint8_t *at = begin_order_event(events, store, ORDER_CANCELED, slot, name, 0, memo.size ? 7 : 3,
-                                    original.size + memo.size);
-    at = write_unsigned(write_str(at, original), leaves_of(record_at(store, slot)));
+                                    memo.size ? 7 : 3 + fields_of_tail(NULL, lasting),
+                                    original.size + memo.size + LONGEST_TAIL);
+    at = write_unsigned(write_str(at, original), leaves_of(order));
     at = write_unsigned(at, CANCELED_BY_USER);
     if (memo.size > 0)
-        at = write_bin(write_array(write_array(write_array(at, 0), 0), 0), memo);
+        at = write_bin(write_array(write_lasting(write_prevented(at, NULL), lasting), 0), memo);
+    else
+        at = write_tail(at, NULL, lasting);
     end_event(events, at);
 }
 
 static inline void report_restated(Events *events, const Store *store, uint32_t slot)
 {
     const Record *order = record_at(store, slot);
-    uint8_t *at = begin_order_event(events, store, ORDER_RESTATED, slot,
-                                    name_of_order(store, order), leaves_of(order), 1, 0);
-    end_event(events, write_unsigned(at, special_at(store, slot)->shown_qty));
+    const Terms *lasting = lasting_terms_of(store, slot);
+    uint8_t *at = begin_order_event(events, store, ORDER_RESTATED, slot, name_of_order(store, order),
+                                    leaves_of(order), 1 + (lasting != NULL), LONGEST_TAIL);
+    at = write_unsigned(at, special_at(store, slot)->shown_qty);
+    end_event(events, lasting ? write_terms(at, lasting) : at);
 }
 
 static inline void report_executed(Events *events, const Store *store, uint32_t slot,
@@ -138,13 +176,16 @@ static inline void report_executed(Events *events, const Store *store, uint32_t 
                                    int liquidity, int64_t fee)
 {
     const Record *order = record_at(store, slot);
-    uint8_t *at = begin_order_event(events, store, ORDER_EXECUTED, slot,
-                                    name_of_order(store, order), leaves_of(order), fee ? 6 : 4, 0);
+    const Terms *lasting = lasting_terms_of(store, slot);
+    uint8_t *at = begin_order_event(events, store, ORDER_EXECUTED, slot, name_of_order(store, order),
+                                    leaves_of(order), fee ? 6 : 4 + (lasting != NULL), LONGEST_TAIL);
     at = write_unsigned(at, quantity);
     at = write_unsigned(at, price);
     at = write_unsigned(at, match_number);
     at = write_unsigned(at, (uint64_t)liquidity);
-    end_event(events, fee ? write_signed(write_array(at, 0), fee) : at); /* no terms, then the fee */
+    if (lasting || fee)
+        at = write_lasting(at, lasting);
+    end_event(events, fee ? write_signed(at, fee) : at);
 }
 
 /* An event for everybody whose other fields are numbers. */
@@ -160,60 +201,3 @@ static inline void report_public(Events *events, int kind, size_t count, const u
 #define REPORT_PUBLIC(events, kind, ...)                                                           \
     report_public(events, kind, sizeof((uint64_t[]){__VA_ARGS__}) / sizeof(uint64_t),              \
                   (uint64_t[]){__VA_ARGS__})
-
-/* OrderRejected for a named order. The reason needs no limit. */
-static inline void report_rejected(Events *events, const Store *store, const Command *command,
-                                   int reason, uint64_t found)
-{
-    Text owner = store->sessions[command->session]->name;
-    Text symbol = store->books[command->book]->symbol;
-    size_t texts = owner.size + command->name.size + command->account.size + symbol.size;
-    Text memo = command->memo;
-    uint8_t *at = begin_event(events, (ORDER_FIELDS + 5) * LONGEST_HEAD + texts + memo.size);
-    at = write_unsigned(write_array(at, ORDER_FIELDS + 3 + (memo.size > 0)), ORDER_REJECTED);
-    at = write_unsigned(write_str(write_str(at, owner), command->name), 0);
-    at = write_str(write_str(at, command->account), symbol);
-    const uint64_t numbers[] = {command->side,
-                                command->order_type,
-                                command->time_in_force,
-                                command->quantity,
-                                command->price,
-                                0,
-                                0,
-                                0,
-                                REJECTED,
-                                0,
-                                (uint64_t)reason,
-                                found};
-    for (size_t i = 0; i < Py_ARRAY_LENGTH(numbers); i++)
-        at = write_unsigned(at, numbers[i]);
-    at = write_str(at, NO_TEXT);
-    end_event(events, memo.size > 0 ? write_bin(at, memo) : at);
-}
-
-/* CancelRejected for a named request. `slot` is NO_SLOT if only its final `status` is remembered. */
-static inline void report_change_refused(Events *events, const Store *store, const Command *command,
-                                         uint32_t slot, uint32_t status, int reason, uint64_t found)
-{
-    const Record *order = slot == NO_SLOT ? NULL : record_at(store, slot);
-    Text account = order ? mandate_at(store, slot)->account : NO_TEXT;
-    const SessionOrders *session = store->sessions[command->session];
-    Text symbol = store->books[order ? order->book : command->book]->symbol;
-    size_t texts = session->name.size + command->name.size + command->original.size +
-                   account.size + symbol.size;
-    Text memo = command->memo;
-    uint8_t *at = begin_event(events, 14 * LONGEST_HEAD + texts + memo.size);
-    at = write_unsigned(write_array(at, 12 + (memo.size > 0)), CANCEL_REJECTED);
-    at = write_str(at, session->name);
-    at = write_str(at, command->name);
-    at = write_str(at, command->original);
-    at = write_unsigned(at, order ? order_id_of(store, order) : 0);
-    at = write_str(at, account);
-    at = write_str(at, symbol);
-    at = write_unsigned(at, status);
-    at = write_unsigned(at,
-                        command->kind == CANCEL_ORDER ? RESPONSE_TO_CANCEL : RESPONSE_TO_REPLACE);
-    at = write_unsigned(at, (uint64_t)reason);
-    at = write_str(write_unsigned(at, found), NO_TEXT);
-    end_event(events, memo.size > 0 ? write_bin(at, memo) : at);
-}

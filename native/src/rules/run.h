@@ -3,6 +3,8 @@
  *     batch.c       reads the commands of a log entry, and calls Python for those that need it
  *     waiting.c     commands that wait for a busy instrument or for their session
  *     orders.c      enter, replace and cancel: the checks, then the change
+ *     refusals.c    the usual rejections
+ *     stops.c       stop orders that wait
  *     look_ahead.c  which orders an incoming order would meet; it changes nothing
  *     matching.c    trades, self-trade prevention, icebergs, resting and closing
  *     minimums.c    whether an order with a minimum quantity could trade
@@ -14,6 +16,7 @@
 #pragma once
 
 #include "listings.h"
+#include "margin.h"
 #include "reports.h"
 
 /* The newest rules that the core carries out (oms/version.py). */
@@ -31,7 +34,8 @@ typedef enum {
 typedef enum { AT_ONCE, AHEAD, AFTER_WAITING } Way;
 
 /* Units of work, as in oms/dispatch.py and oms/trading/special/units.py. */
-enum { ORDINARY_UNITS = 2, NEWCOMER_UNITS = 16, PLAIN_UNITS = 4, ORDER_UNITS = 56 };
+enum { ORDINARY_UNITS = 2, COMMAND_UNITS = 30, NEWCOMER_UNITS = 16 };
+enum { PLAIN_UNITS = 4, ORDER_UNITS = 56 };
 
 /* A pegged order. One with an expire time or a minimum quantity is an `object`. */
 typedef struct {
@@ -63,7 +67,7 @@ typedef struct {
 typedef struct {
     Store *store;
     Events *events;
-    PyObject *state, *carry_out, *serve, *finish;
+    PyObject *state, *carry_out, *serve, *finish, *refusal_of_hold;
     uint64_t first_event_seq; /* of the first one in `events` */
     size_t closed_kept;
     size_t few_orders, few_pegs, few_events; /* oms.state.work.FEW_ORDERS and the others */
@@ -110,12 +114,70 @@ PyObject *first_waiter(Run *run, PyObject **name);
 /* Dispatcher.serve_first up to `end_served`. `command` then points into the waiter. */
 Outcome start_waiter(Run *run, PyObject *name, PyObject *waiter, Command *command);
 
+/* Take off Waiting.owed what a command with these events costs more than an ordinary one. */
+void charge_waiter(Run *run, const Command *command, size_t first_event);
+
 /* Dispatcher.end_served, for a command that has spent no units. */
 bool end_waiter(Run *run, const Command *command);
 
 /* --- orders.c --------------------------------------------------------------------------------- */
 
 Outcome handle(Run *run, const Command *command);
+
+/* Use up the name and the number of a request. Returns the entry of the name. */
+uint32_t use_up(SessionOrders *session, const Command *command);
+
+/* --- refusals.c ------------------------------------------------------------------------------- */
+
+/* A text, or without one a number. */
+typedef struct {
+    Text text;
+    uint64_t number;
+} Fact;
+
+static inline Fact text_fact(Text text)
+{
+    return (Fact){.text = text};
+}
+
+static inline Fact number_fact(uint64_t number)
+{
+    return (Fact){.number = number};
+}
+
+/* oms.trading.risk.Refusal */
+typedef struct {
+    int reason;
+    Fact found, limit;
+} Refusal;
+
+/* OrderRejected. The name of the order is new. */
+Outcome reject(Run *run, const Command *command, Refusal refusal);
+
+/* Reject an order of a session that takes orders, for the first of oms.trading.risk.CHECKS that it
+ * fails, if that is a usual one. */
+Outcome reject_by_checks(Run *run, const Command *command);
+
+/* Reject an order that has passed all other checks, if its account cannot hold it. Python decides
+ * that, and makes the texts. */
+Outcome reject_by_account(Run *run, const Command *command, PyObject *position, Held held);
+
+/* CancelRejected. `target` is the result of `original_of`, and an order in it is compact. */
+Outcome refuse_change(Run *run, const Command *command, uint32_t target, Refusal refusal);
+
+/* The same for an order that is closed or unknown. */
+Outcome refuse_as_gone(Run *run, const Command *command, uint32_t target);
+
+/* --- stops.c: a function that changes something returns false if Python has raised ------------ */
+
+/* Whether an order waits in Listing.stops, with a stop price that does not trail. */
+bool is_fixed_stop(const Store *store, uint32_t slot);
+
+/* Take it out of there, so that it can become compact. */
+bool take_stop(Store *store, uint32_t slot);
+
+/* Put an open stop order there. */
+bool let_stop_wait(Store *store, uint32_t slot);
 
 /* --- look_ahead.c ----------------------------------------------------------------------------- */
 
@@ -193,7 +255,7 @@ bool sweep_for_python(Run *run, PyObject *order, uint32_t limit, size_t most);
 void rest(Run *run, uint32_t slot, uint64_t replaced);
 
 /* Order.record_cancel and its OrderCanceled, for an order that stands in no book. */
-bool cancel_rest(Run *run, const Party *party, Text name, int reason, const Prevented *prevented);
+bool cancel_rest(Run *run, const Party *party, int reason, const Prevented *prevented);
 
 /* SpecialTrading.close, also for an order that has never rested. */
 void close_order(Run *run, uint32_t slot);

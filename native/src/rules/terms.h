@@ -1,5 +1,5 @@
-/* The terms that a compact order can have: oms/terms.py is the reference. An order with a stop
- * price, a minimum quantity or an expire time is always a Python object. */
+/* The terms that a compact order can have: oms/terms.py is the reference. An order with a
+ * trailing stop price or a minimum quantity is always a Python object. */
 #pragma once
 
 #include "base/msgpack.h"
@@ -7,6 +7,7 @@
 
 /* Places in the array of a command or an event. A numbered replace may add the side. */
 enum {
+    TERM_STOP_PRICE = 0,
     TERM_DISPLAY_QTY = 2,
     TERM_DISPLAY_RANGE = 3,
     TERM_INSTRUCTIONS = 5,
@@ -14,13 +15,15 @@ enum {
     TERM_PEG_OFFSET = 7,
     TERM_SELF_TRADE_GROUP = 8,
     TERM_SELF_TRADE_ACTION = 9,
+    TERM_EXPIRE_TIME = 10,
     TERMS_FIELDS = 11,
     TERM_SIDE = TERMS_FIELDS,
     LONGEST_TERMS = 1 + TERMS_FIELDS * LONGEST_HEAD,
 };
 
 typedef struct {
-    uint32_t display_qty, display_range;
+    int64_t expire_time_ns;
+    uint32_t stop_price, display_qty, display_range;
     int32_t peg_offset;
     uint16_t self_trade_group;
     uint8_t self_trade_action, instructions, peg;
@@ -36,17 +39,23 @@ typedef struct {
 
 /* Both readers fail on a peg, and on terms that a record cannot hold. */
 TermsChange read_whole_terms(Reader *reader);
-TermsChange read_terms_change(Reader *reader);
+TermsChange read_terms_change(Reader *reader, size_t most_fields);
 
 /* oms.terms.change_terms */
 Terms changed_terms(const Terms *terms, const TermsChange *change);
 
 bool terms_equal(const Terms *one, const Terms *other);
 
-/* oms.trading.terms_checks.refusal_of_terms finds nothing, for a market or a limit order. */
-bool terms_pass(const Terms *terms, bool can_rest, uint64_t leaves_qty, uint32_t lot_size);
+/* What the terms of an order must agree with. */
+typedef struct {
+    uint64_t order_type, time_in_force, leaves_qty;
+    uint32_t lot_size, tick_size;
+    int64_t now_ns;
+} Circumstances;
 
-/* The order is not pegged. */
+/* oms.trading.terms_checks.refusal_of_terms finds nothing, for an order that is not pegged. */
+bool terms_pass(const Terms *terms, const Circumstances *order);
+
 uint8_t *write_terms(uint8_t *at, const Terms *terms);
 
 static inline bool is_hidden(const Terms *terms)
@@ -59,7 +68,18 @@ static inline bool is_plain_at_rest(const Terms *terms)
     return terms->display_qty == 0 && !is_hidden(terms);
 }
 
+/* Whether each report about the order repeats its terms: oms.trading.reports.with_terms. */
+static inline bool are_lasting(const Terms *terms)
+{
+    return terms->stop_price || terms->expire_time_ns;
+}
+
 static inline bool may_rest(uint64_t time_in_force)
 {
-    return time_in_force == DAY || time_in_force == GTC;
+    return time_in_force == DAY || time_in_force == GTC || time_in_force == GTD;
+}
+
+static inline bool is_stop(uint64_t order_type)
+{
+    return order_type == STOP || order_type == STOP_LIMIT;
 }

@@ -61,14 +61,15 @@ static bool find_subject(Run *run, const Command *command, Subject *subject)
     PyObject *delayed = FIELD(access, FairAccess, of_sessions);
     if (has_items(delayed) && PyDict_GetItem(delayed, FIELD(session->object, Session, name)))
         return false;
-    uint32_t book = command->book, slot = NO_SLOT;
-    if (has_original(command)) {
-        uint32_t entry = names_find(&session->names, command->original, command->original_hash);
-        slot = entry == NO_ENTRY ? NAMES_NO_ORDER : *target_of(&session->names, entry);
-    }
-    if (slot >= FIRST_SLOT && !is_compact(store, slot))
+    uint32_t book = command->book;
+    uint32_t slot = has_original(command) ? original_of(store, command) : NO_SLOT;
+    if (slot >= FIRST_SLOT && !is_fixed_stop(store, slot) && !is_compact(store, slot))
         return false;
     subject->order = slot >= FIRST_SLOT ? record_at(store, slot) : NULL;
+    bool is_open = subject->order && subject->order->flags & OPEN;
+    bool states_symbol = !command->is_numbered || !has_original(command);
+    if (is_by_id(command) ? !is_open : states_symbol && book == NO_BOOK)
+        return false;
     if (book == NO_BOOK && subject->order)
         book = subject->order->book;
     subject->listing = book == NO_BOOK ? NULL : store->books[book]->object;
@@ -90,9 +91,10 @@ static bool cancels_an_open_order(const Command *command, const Record *order)
 {
     if (order == NULL || !(order->flags & OPEN))
         return false;
-    return command->kind == CANCEL_ORDER
-               ? order->book == command->book
-               : command->kind == REDUCE_NUMBERED_ORDER && command->quantity == 0;
+    if (command->kind == CANCEL_ORDER)
+        return order->book == command->book;
+    return command->kind == CANCEL_ORDER_BY_ID ||
+           (command->kind == REDUCE_NUMBERED_ORDER && command->quantity == 0);
 }
 
 /* --- joining a line --------------------------------------------------------------------------- */
@@ -223,6 +225,40 @@ Outcome start_waiter(Run *run, PyObject *name, PyObject *waiter, Command *comman
     bool ok = returned(PyObject_CallOneArg(python.popleft, queue)) &&
               returned(PyObject_CallOneArg(python.heappop, FIELD(waiting, Waiting, _ready)));
     return ok ? outcome : RAISED;
+}
+
+/* A field of an event that is a number. */
+static uint64_t field_of(const Run *run, size_t event, size_t place)
+{
+    Reader reader = read_event(run->events, event);
+    read_array(&reader);
+    skip_values(&reader, place);
+    return read_unsigned(&reader);
+}
+
+/* oms.compiled.is_ordinary, for an instrument that collects no orders. */
+static bool is_ordinary(const Run *run, const Command *command, size_t event)
+{
+    enum { ORDER_TYPE = 7, TIME_IN_FORCE = 8, REASON_OF_CHANGE = 9, REASON = ORDER_FIELDS };
+    if (is_by_id(command) || event == run->events->count)
+        return !is_by_id(command);
+    uint64_t kind = field_of(run, event, 0);
+    if (kind == ORDER_ACCEPTED || kind == ORDER_REPLACED)
+        return !is_stop(field_of(run, event, ORDER_TYPE)) &&
+               field_of(run, event, TIME_IN_FORCE) != GTD;
+    if (kind != ORDER_REJECTED && kind != CANCEL_REJECTED)
+        return true;
+    uint64_t reason = field_of(run, event, kind == ORDER_REJECTED ? REASON : REASON_OF_CHANGE);
+    return reason == TOO_LATE || reason == POST_ONLY_WOULD_TRADE;
+}
+
+void charge_waiter(Run *run, const Command *command, size_t first_event)
+{
+    bool fits = true;
+    PyObject *waiting = FIELD(run->state, ExchangeState, waiting);
+    if (!is_ordinary(run, command, first_event))
+        SET_NUMBER(waiting, Waiting, owed,
+                   NUMBER(waiting, Waiting, owed) - (COMMAND_UNITS - ORDINARY_UNITS));
 }
 
 bool end_waiter(Run *run, const Command *command)
