@@ -207,6 +207,8 @@ class ExchangeService(Service):
         self._machine = machine or ExchangeStateMachine()
         self.state = self._machine.state
         self.access = UserAccess(self.state)
+        self._far_marks_at = -1, -1
+        self._known_far_marks: list[str] = []
         self._tick_search = TickSearch(self.state)
         self.apply = self._machine.apply_all
         self.continuation = self._machine.continuation
@@ -238,16 +240,24 @@ class ExchangeService(Service):
 
     def metrics(self) -> Sequence[tuple[str, str, str, int]]:
         state = self.state
-        of_members = *call_metrics(state), *routing.routing_metrics(state), *signup_metrics(state)
+        of_margin = call_metrics(state, len(self._far_marks()))
+        of_members = *of_margin, *routing.routing_metrics(state), *signup_metrics(state)
         about = "Groups of commands that are rejected, because they have stopped all nodes"
         quarantined = "quarantined_commands", about, "gauge", len(state.quarantine.groups)
         about = "Losses of history for whose confirmation payouts and settlement wait"
         losses = "unconfirmed_losses", about, "gauge", len(state.lost_history.gaps)
         return [*of_members, *partition_metrics(state), quarantined, losses]
 
+    def _far_marks(self) -> list[str]:
+        """Monitoring asks every second, and the search reads all instruments."""
+        moment = self.state.last_time_ns, self.python_commands()
+        if moment != self._far_marks_at:
+            self._far_marks_at, self._known_far_marks = moment, far_marks(self.state)
+        return self._known_far_marks
+
     def status(self) -> Mapping[str, Any]:
         """The zone is "" on an exchange that has none yet, and None before the first entry."""
-        dates, far = self.state.dates, far_marks(self.state)
+        dates, far = self.state.dates, self._far_marks()
         debtors = gain_holds.debtors_behind_holds(self.state)[:_DEBTORS_NAMED]
         return {
             "time_zone": dates.zone if self.state.is_loaded else None,

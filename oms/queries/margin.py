@@ -16,7 +16,6 @@ from replicated_exchange.oms.price import format_cents
 from replicated_exchange.oms.state.exchange_state import ExchangeState
 from replicated_exchange.oms.trading.margin_calls import call_facts, credit_facts, has_only_copies
 from replicated_exchange.oms.trading.margin_liquidation import obstacle
-from replicated_exchange.oms.trading.marks import far_marks
 
 if TYPE_CHECKING:
     from replicated_exchange.oms import answers
@@ -53,11 +52,11 @@ def _called(state: ExchangeState) -> Collection[str]:
     return () if state.ledger is None or has_only_copies(state) else state.ledger.calls.open
 
 
-def call_metrics(state: ExchangeState) -> list[tuple[str, str, str, int]]:
-    """(name, help, type, value) of the metrics about calls, marks and long work."""
+def call_metrics(state: ExchangeState, far: int) -> list[tuple[str, str, str, int]]:
+    """(name, help, type, value) of the metrics about calls, marks and long work. `far` is the
+    number of the `far_marks`."""
     calls = Calls() if state.ledger is None else state.ledger.calls
     orders, waiting = calls.liquidation_orders, len(state.work.waiting) + len(state.cancels.waiting)
-    far = len(far_marks(state))
     return [
         ("open_calls", "Accounts that have a margin call", "gauge", len(_called(state))),
         ("calls_total", "Margin calls since the exchange started", "counter", calls.issued),
