@@ -139,6 +139,9 @@ class Blocks(Sequence[bytes]):
     def __getitem__(self, place: slice, /) -> Blocks: ...
     def append(self, message: bytes, /) -> None: ...
 
+def revalue_account(account: Any, units_each: int, /) -> tuple[int, bool]:
+    """As `_revalue_account` in oms/trading/margin_revaluation.py."""
+
 def learn_classes(
     classes: dict[str, type], gross_value: str, net_value: str, day_loss: str, /
 ) -> None:

@@ -2,6 +2,7 @@
 #include "codecs/codecs.h"
 #include "gateway/gateways.h"
 #include "records/records.h"
+#include "rules/margin.h"
 #include "rules/run.h"
 #include "surveillance/surveillance.h"
 
@@ -29,6 +30,7 @@ static PyModuleDef definition = {
     .m_methods =
         (PyMethodDef[]){
             {"learn_classes", learn_classes, METH_VARARGS, NULL},
+            {"revalue_account", revalue_account, METH_VARARGS, NULL},
             {"itch_messages", itch_messages, METH_VARARGS, NULL},
             {"cut_datagrams", cut_datagrams, METH_VARARGS, NULL},
             {"receive_datagrams", receive_datagrams, METH_VARARGS, NULL},

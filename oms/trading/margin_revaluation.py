@@ -13,6 +13,7 @@ from itertools import chain, islice
 from operator import attrgetter
 from typing import Final
 
+from replicated_exchange import native
 from replicated_exchange.oms.accounts.ledger import AccountState, Ledger, Position, Security
 from replicated_exchange.oms.accounts.limits import AccountType
 from replicated_exchange.oms.events import Event
@@ -104,7 +105,11 @@ def _revalue_by_instrument(due: Iterable[tuple[Security, int]], now_ns: int) -> 
 
 def position_units(position: Position) -> int:
     """The cost of revaluing a position, and of reading a limit on the loss afterwards."""
-    return POSITION_UNITS * (1 + 2 * position.account.has_loss_limit) + len(position.worst_prices)
+    return _units_each(position.account) + len(position.worst_prices)
+
+
+def _units_each(account: AccountState) -> int:
+    return POSITION_UNITS * (1 + 2 * account.has_loss_limit)
 
 
 def _is_busy(state: ExchangeState) -> bool:
@@ -167,14 +172,8 @@ def _sweep_some(state: ExchangeState, ledger: Ledger, room: int) -> bool:
         if symbols is not None and account.positions.keys().isdisjoint(symbols):
             continue
         units_before = units
-        has_changed = sweep.closes
-        for position in account.positions.values():
-            is_behind = position.security.before is not None
-            if is_behind:
-                position.revalue()
-            if position.quantity or not position.is_empty:
-                units += position_units(position) if is_behind else 1
-                has_changed |= is_behind
+        more_units, has_changed = _revalue_account(state, account)
+        units += more_units
         if sweep.closes:
             keep_result(state, account)
             if ledger.lends_at_marks:
@@ -183,7 +182,7 @@ def _sweep_some(state: ExchangeState, ledger: Ledger, room: int) -> bool:
             for symbol, position in account.positions.items():
                 if position.quantity and state.rules.busts_correct_the_close:
                     state.closes.held_in(symbol)[account.name] = position.quantity
-        if has_changed:
+        if has_changed or sweep.closes:
             units += _look_at(state, ledger, account, 0 if sweep.closes else sweep.started_ns)
         elif skips:  # a snapshot would have left out the empty positions that have led here
             units = units_before
@@ -195,6 +194,22 @@ def _sweep_some(state: ExchangeState, ledger: Ledger, room: int) -> bool:
         gain_holds.end_close(state)
     ledger.end_sweep()
     return True
+
+
+def _revalue_account(state: ExchangeState, account: AccountState) -> tuple[int, bool]:
+    """Revalue the positions that are behind. Return the units of that, and whether any of these
+    positions is not empty."""
+    if state.store is not None:
+        return native.core.revalue_account(account, _units_each(account))
+    units, has_changed = 0, False
+    for position in account.positions.values():
+        is_behind = position.security.before is not None
+        if is_behind:
+            position.revalue()
+        if position.quantity or not position.is_empty:
+            units += position_units(position) if is_behind else 1
+            has_changed |= is_behind
+    return units, has_changed
 
 
 def _look_at(state: ExchangeState, ledger: Ledger, account: AccountState, marked_ns: int) -> int:

@@ -3,6 +3,7 @@
 from array import array
 from copy import copy
 from itertools import islice
+from operator import attrgetter
 from random import Random
 from unittest.mock import Mock
 
@@ -11,21 +12,27 @@ import random_lists
 from mixed_commands import MixedCommands
 from random_commands import INSTRUMENTS
 from random_routing import VENUES, WEB, around_lists
-from support.driver import SECOND_NS, Driver, of_kind
+from support.driver import SECOND_NS, Check, Driver, of_kind
 from support.seeds import seeds
 from support.twins import in_a_log
 
 from replicated_exchange import native
 from replicated_exchange.exchange.service import tick_search
+from replicated_exchange.oms.accounts.limits import AccountType
 from replicated_exchange.oms.commands import CommandKind as Kind
 from replicated_exchange.oms.handlers import market
 from replicated_exchange.oms.state import work
 from replicated_exchange.oms.state.price_protection_rules import NO_PROTECTION
 from replicated_exchange.oms.state.trading_state import Listing
-from replicated_exchange.oms.trading import mark_quotes, market_change_stages, price_protection
+from replicated_exchange.oms.trading import (
+    margin_revaluation,
+    mark_quotes,
+    market_change_stages,
+    price_protection,
+)
 from replicated_exchange.oms.version import CURRENT_RULES
 
-BUY, SELL = 1, 2
+BUY, SELL, SELL_SHORT = 1, 2, 5
 TICK = (Kind.CLOCK_TICK,)
 VISITS_ALL = copy(CURRENT_RULES)
 VISITS_ALL.ticks_skip_the_unchanged = False
@@ -294,3 +301,40 @@ def test_the_core_reads_the_quotes_of_python_and_refuses_damaged_marks():
     for first, marks in (3, b""), (-1, one), (1, 2 * one), (0, one[1:]), (0, bytes(8)), (0, None):
         with pytest.raises(AssertionError):
             lab.states[1].store.book_prices(first, marks, 1, 10)
+
+
+@pytest.mark.skipif(not native.IS_COMPILED, reason=native.WHY_NOT)
+@pytest.mark.parametrize("seed", seeds(range(3), in_ci=1))
+def test_the_core_revalues_accounts_as_python_does(monkeypatch, seed):
+    """Without room, each revaluation is a sweep. The Driver compares its twins."""
+    monkeypatch.setattr(margin_revaluation, "room_left", lambda _: 0)
+    monkeypatch.setattr(native.core, "revalue_account", Mock(wraps=native.core.revalue_account))
+    lab = Driver(check=Check.INVARIANTS)
+    for now_ns, command in margin_market(seed, 200):
+        for each in (in_a_log(command), TICK):
+            run_at(lab, now_ns, each)
+        assert sums_of(lab.states[0]) == sums_of(lab.states[1])
+    assert native.core.revalue_account.call_count > 100
+
+
+def margin_market(seed: int, count: int):
+    """Long and short margin accounts, whose open orders the mark passes."""
+    random, names = Random(seed), Driver(twins=False)
+    load, _, *rest = opening(3, 6)
+    funds = tuple((f"A{n}", AccountType.MARGIN.value, 10**11) for n in range(6))
+    for command in (load, (Kind.START_LEDGER, 0, funds), *rest):
+        yield 0, command
+    for number in range(count):
+        who, symbol = f"A{random.randrange(6)}", f"S{random.randrange(3)}"
+        asked = random.choice((BUY, SELL_SHORT)), random.choice((7, 100, 333))
+        price = random.randint(9_700, 10_300) * 100
+        yield number * SECOND_NS, names.new_order(who, *asked, price, symbol)
+
+
+def sums_of(state) -> list:
+    """The values that a snapshot leaves out, because it can calculate them again."""
+    of_account = attrgetter("equity", "margin_of_moves", "need", "maintenance", "haircut")
+    of_position = attrgetter("mark", "low", "high", "buy_loss", "sell_loss", "exposure", "need")
+    if state.ledger is None:
+        return []
+    return [*map(of_account, state.ledger.roster), *map(of_position, state.ledger.positions())]

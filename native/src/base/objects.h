@@ -88,7 +88,7 @@
     X(PriceProtection, luld_bps) X(PriceProtection, volatility_bps)                                \
     X(Row, count) X(Row, high) X(Row, low) X(Row, total)                                           \
     X(Security, is_hard_to_borrow) X(Security, mark) X(Security, rate_bps) X(Position, sector)     \
-    X(Security, volume)                                                                            \
+    X(Security, volume) X(Security, before)                                                        \
     X(SelfTradeGroups, is_known) X(SelfTradeGroups, _sizes)                                        \
     X(Mandate, account) X(Mandate, guard) X(Mandate, statuses)                                     \
     X(Session, cancel_on_disconnect) X(Session, is_open)                                           \

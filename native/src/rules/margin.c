@@ -295,6 +295,125 @@ bool update_need(PyObject *position)
     return reweigh(position, false);
 }
 
+/* Position.worst_prices, borrowed. NULL: Python has raised. */
+static PyObject *worst_prices(PyObject *position)
+{
+    PyObject *recent = FIELD(position, Position, recent_prices);
+    if (recent != Py_None && PyByteArray_GET_SIZE(recent) > 0) {
+        const PriceChange *rows = (PriceChange *)PyByteArray_AS_STRING(recent);
+        for (size_t i = 0; i < (size_t)PyByteArray_GET_SIZE(recent) / sizeof *rows; i++) {
+            if (!count_for_good(position, rows[i]))
+                return NULL;
+        }
+        Py_SET_SIZE(recent, 0);
+    }
+    return FIELD(position, Position, counted_prices);
+}
+
+/* Position.revalue. Python takes the rules whose credit values bound the mark. */
+static bool revalue(PyObject *position, PyObject *prices)
+{
+    bool fits = true;
+    PyObject *account = FIELD(position, Position, account), *price, *shares;
+    PyObject *mark = FIELD(FIELD(position, Position, security), Security, mark);
+    Weighed it = weighed(position);
+    wide old_mark = it.mark, losses[2] = {0, 0};
+    it.mark = it.low = it.high = (int64_t)number_of(mark, &fits);
+    fits &= it.mark >= 0 && it.mark <= UINT32_MAX;
+    for (Py_ssize_t at = 0; fits && PyDict_Next(prices, &at, &price, &shares);) {
+        int64_t worst_price = (int64_t)number_of(price, &fits);
+        losses[worst_price > 0] += number_of(shares, &fits) * loss_per_share(&it, worst_price);
+    }
+    wide equity = NUMBER(account, AccountState, equity) + it.quantity * (it.mark - old_mark);
+    wide of_moves = NUMBER(account, AccountState, margin_of_moves);
+    if (!fits || !it.fits || !lends_at_marks(position) ||
+        IS_TRUE(account, AccountState, has_loss_limit))
+        return returned(PyObject_CallMethod(position, "revalue", NULL));
+    SET_NUMBER(account, AccountState, equity, equity);
+    if (it.quantity > 0 && NUMBER(account, AccountState, account_type) == MARGIN_ACCOUNT) {
+        int64_t rate_bps = (int64_t)NUMBER(it.rates, Rates, initial_long_bps);
+        of_moves += part_of((wide)it.quantity * it.mark, rate_bps) -
+                    part_of(it.quantity * old_mark, rate_bps);
+        SET_NUMBER(account, AccountState, margin_of_moves, of_moves);
+    }
+    SET_OBJECT(position, Position, mark, mark);
+    SET_OBJECT(position, Position, low, mark);
+    SET_OBJECT(position, Position, high, mark);
+    if (has_items(prices)) {
+        SET_NUMBER(position, Position, buy_loss, losses[true]);
+        SET_NUMBER(position, Position, sell_loss, losses[false]);
+    }
+    bool has_weight =
+        it.quantity || has_items(prices) || PyObject_IsTrue(FIELD(position, Position, exposure));
+    return !has_weight || update_margin(position);
+}
+
+/* Position.is_empty */
+static bool is_empty(PyObject *position)
+{
+    bool fits = true;
+#define HAS(name) (NUMBER(position, Position, name) != 0)
+    bool has_any = HAS(quantity) || HAS(open_buy) || HAS(open_sell) || HAS(traded_qty) ||
+                   HAS(paid) || HAS(cost) || HAS(located) || HAS(sold_short);
+#undef HAS
+    return fits && !has_any;
+}
+
+/* An account's positions lie all over the memory, so they are fetched some steps ahead. */
+enum { POSITIONS_AHEAD = 8, CACHE_LINE = 64 };
+
+static void prefetch_position(PyObject *positions, Py_ssize_t *at)
+{
+    PyObject *position;
+    if (!PyDict_Next(positions, at, NULL, &position))
+        return;
+    for (Py_ssize_t offset = 0; offset < layout.Position->tp_basicsize; offset += CACHE_LINE)
+        prefetch((char *)position + offset);
+}
+
+static void prefetch_if_behind(PyObject *positions, Py_ssize_t *at)
+{
+    PyObject *position;
+    if (!PyDict_Next(positions, at, NULL, &position))
+        return;
+    prefetch(FIELD(position, Position, quantity));
+    if (FIELD(FIELD(position, Position, security), Security, before) != Py_None) {
+        prefetch(FIELD(position, Position, counted_prices));
+        prefetch(FIELD(position, Position, maintenance));
+        prefetch_margin(position);
+    }
+}
+
+PyObject *revalue_account(PyObject *Py_UNUSED(module), PyObject *args)
+{
+    PyObject *account, *position;
+    Py_ssize_t units_each, units = 0, far = 0, near = 0;
+    if (!PyArg_ParseTuple(args, "O!n", layout.AccountState, &account, &units_each))
+        return NULL;
+    PyObject *positions = FIELD(account, AccountState, positions);
+    bool has_changed = false;
+    for (int i = 0; i < POSITIONS_AHEAD; i++)
+        prefetch_position(positions, &far);
+    for (int i = 0; i < POSITIONS_AHEAD / 2; i++)
+        prefetch_if_behind(positions, &near);
+    for (Py_ssize_t at = 0; PyDict_Next(positions, &at, NULL, &position);) {
+        prefetch_position(positions, &far);
+        prefetch_if_behind(positions, &near);
+        if (FIELD(FIELD(position, Position, security), Security, before) == Py_None) {
+            units += !is_empty(position);
+            continue;
+        }
+        PyObject *prices = worst_prices(position);
+        if (prices == NULL || !revalue(position, prices))
+            return NULL;
+        if (!is_empty(position)) {
+            units += units_each + PyDict_GET_SIZE(prices);
+            has_changed = true;
+        }
+    }
+    return Py_BuildValue("nO", units, has_changed ? Py_True : Py_False);
+}
+
 void prefetch_margin(PyObject *position)
 {
     if (!tracks_margin(position))

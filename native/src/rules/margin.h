@@ -34,6 +34,10 @@ bool update_margin(PyObject *position);
 /* update_margin, if only the open orders have changed. */
 bool update_need(PyObject *position);
 
+/* revalue_account(account, units of a position): _revalue_account in
+ * oms/trading/margin_revaluation.py */
+PyObject *revalue_account(PyObject *module, PyObject *args);
+
 /* Fetch what these functions will read; the second step needs the memory of the first. */
 void prefetch_margin(PyObject *position);
 void prefetch_margin_further(PyObject *position);
