@@ -18,16 +18,7 @@ from decimal import Decimal
 from enum import Enum
 from ipaddress import IPv4Address, IPv4Network, IPv6Network, ip_network
 from pathlib import Path
-from typing import (
-    Annotated,
-    Any,
-    Final,
-    NamedTuple,
-    TypeAlias,
-    get_args,
-    get_origin,
-    get_type_hints,
-)
+from typing import Any, Final, NamedTuple, TypeAlias, get_type_hints
 from urllib.parse import urlsplit
 from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 
@@ -470,9 +461,6 @@ def _kind(value_type: Any, annotations: Sequence[Any], default: Any) -> Kind | N
             least = 0 if may_be_empty else 1
             allowed = f"a text of {least}..{longest} printable ASCII characters without '='"
             return Kind(matching(f"(?!.*=)[ -~]{{{least},{longest}}}"), allowed, f'"{example}"')
-    if get_origin(value_type) is tuple and get_origin(item := get_args(value_type)[0]) is Annotated:
-        each = _kind(item.__origin__, item.__metadata__, None)
-        return each and Kind(list_of(each.read), f"{each.allowed}, in a list", f"[{each.example}]")
     if BY_NAME in annotations:
         return choice({member.name.lower(): member for member in value_type})
     if isinstance(value_type, type) and issubclass(value_type, Enum):
