@@ -25,15 +25,19 @@ from replicated_exchange.cluster.server.known_hosts import KnownHosts
 
 BYTES_MAX: Final = 4_096
 """Of the head and the body of a direct request together."""
+HEADS_MAX: Final = 16
+"""Remembered for each connection. The heads of one client differ in their Content-Length."""
 BODY_WAIT_S: Final = 0.5
 """Some clients write head and body apart. A body that takes longer is left to aiohttp."""
 _END_OF_HEAD: Final = b"\r\n\r\n"
-_REQUEST_LINE: Final = re.compile(rb"([A-Z]+ /[\w/]*?)(?:/([0-9a-f-]+))? HTTP/1\.1\r\n")
+_REQUEST_LINE: Final = re.compile(rb"[A-Z]+ (/[\w/]*?)(?:/([0-9a-f-]+))? HTTP/1\.1\r\n")
 """Without a query or an escape. The second group is a number or a UUID at the end of the path."""
 _STATUS_LINES: Final = {int(each): f"HTTP/1.1 {each.value} {each.phrase}" for each in HTTPStatus}
+_NO_PAYLOAD: Final[aiohttp.StreamReader] = aiohttp.EMPTY_PAYLOAD
 _NO_WRITER: Final[Any] = None
 _NO_TASK: Final[Any] = None
 _hdrs: Final = aiohttp.hdrs
+RawRequestMessage = aiohttp.http.RawRequestMessage
 
 
 class Reply(Struct, gc=False):
@@ -46,8 +50,8 @@ class Reply(Struct, gc=False):
 
 Response = Reply | web.StreamResponse
 Direct = Callable[[web.Request, dict[str, str], bytes | None], Awaitable[Response]]
-"""Gets a request, the parts of its path, and its body. If the body is None, the connection has
-ended before it, and reading it from the request raises ConnectionError."""
+"""Gets a request, the parts of its path, and its body, which the request itself lacks. If the body
+is None, the connection has ended before it, and reading it raises ConnectionError."""
 Observer = Callable[[web.BaseRequest, Response | None, float], None]
 """Gets a request, its answer if there is one, and the seconds that it has taken."""
 
@@ -56,24 +60,15 @@ class DirectRoutes:
     """The routes whose handlers can do without aiohttp's server. Its router has them too."""
 
     def __init__(self) -> None:
-        self._handlers: dict[tuple[bytes, bool], tuple[Direct, str]] = {}
+        self.handlers: dict[tuple[bytes, bool], tuple[Direct, str]] = {}
+        """With the name of the part. By method and path without it, and whether there is one."""
 
     def add(self, method: str, path: str, handler: Direct) -> None:
         """Only the last segment of `path` may be a `{part}`. The handler must not stream its
         answer, and must not use the request's `match_info`."""
         start, _, part = path.removesuffix("}").partition("/{")
         assert not part or part.isidentifier(), f"{path} has a part that is not its last segment"
-        self._handlers[f"{method} {start}".encode(), bool(part)] = handler, part
-
-    def find(self, data: bytes) -> tuple[Direct, dict[str, str]] | None:
-        """The handler and the parts of the path for the request with which `data` starts."""
-        if (line := _REQUEST_LINE.match(data)) is None:
-            return None
-        start, last = line.groups()
-        if (found := self._handlers.get((start, last is not None))) is None:
-            return None
-        handler, part = found
-        return handler, {part: last.decode()} if part else {}
+        self.handlers[f"{method} {start}".encode(), bool(part)] = handler, part
 
 
 DIRECT: Final = web.AppKey("direct", DirectRoutes)
@@ -98,7 +93,7 @@ class _Head(Struct, gc=False):
     """A direct request, as far as it is known without its body."""
 
     handler: Direct
-    request: web.Request
+    message: RawRequestMessage
     parts: dict[str, str]
     body_at: int
     size: int
@@ -117,10 +112,13 @@ class DirectRequests:
     ) -> None:
         self._transport = transport
         self._inner = inner
+        _ = inner.peername  # it keeps the address, which a request needs after its client has left
         self._shared = shared
         self._loop = asyncio.get_running_loop()
         self._parser: Any = None
-        """It is dropped with a request that it has started to read and that is not taken."""
+        """It is dropped with a request that is not taken, so it is always between two requests."""
+        self._parsed: dict[bytes, tuple[RawRequestMessage, int]] = {}
+        """Results of `_parse`, by the head without the part of its path."""
         self._head: _Head | None = None
         """The request that waits for its body."""
         self._passed = 0
@@ -152,15 +150,12 @@ class DirectRequests:
         if not may_take or (head := self._head or self._head_in(data)) is None:
             self._pass(data)
         elif len(data) == head.size:
-            if body := data[head.body_at :]:
-                self._parser.feed_data(body)
-            self._start(head, body)
+            self._start(head, data[head.body_at :])
         elif len(data) < head.size:
             self._head, self._held = head, data
             if self._body_timer is None:
                 self._body_timer = self._loop.call_later(BODY_WAIT_S, self._pass_held)
         else:
-            self._parser = None
             self._pass(data)
 
     def close_if_idle(self) -> None:
@@ -172,17 +167,15 @@ class DirectRequests:
         """The connection has ended. A request in progress is still carried out. One that lacks its
         body still reaches its handler, so that the observer learns who has sent it."""
         self._stop_idle_timer()
-        if (head := self._head) is not None:
-            head.request.content.set_exception(ConnectionResetError("Connection lost"))
-            self._start(head, None)
-        self._parser = None
+        self._parsed.clear()
+        if self._head is not None:
+            self._start(self._head, None)
 
     # --- requests that aiohttp answers ---
 
     def _pass(self, data: bytes) -> None:
         if self._head is not None:
             self._stop_waiting()
-            self._parser = None
         self._first_bytes += data[: BYTES_MAX - self._passed]
         self._passed += len(data)
         self._inner.data_received(data)
@@ -208,23 +201,45 @@ class DirectRequests:
     # --- direct requests ---
 
     def _head_in(self, data: bytes) -> _Head | None:
-        """Parse the head with which `data` starts. None unless it is that of a direct request."""
-        route = self._shared.routes.find(data)
+        """The head with which `data` starts. None unless it is that of a direct request."""
+        if (line := _REQUEST_LINE.match(data)) is None:
+            return None
+        start, last = data[: line.end(1)], line[2]
+        route = self._shared.routes.handlers.get((start, last is not None))
         if route is None or (end := data.find(_END_OF_HEAD, 0, BYTES_MAX)) < 0:
             return None
-        body_at, inner, loop = end + len(_END_OF_HEAD), self._inner, self._loop
-        parser = self._parser or aiohttp.http.HttpRequestParser(inner, loop, BYTES_MAX)
+        handler, part = route
+        body_at = end + len(_END_OF_HEAD)
+        key = start + b"/*" + data[line.end(2) : body_at] if part else data[:body_at]
+        if (parsed := self._parsed.get(key)) is not None:
+            message, body_size = parsed
+            if part:
+                path = f"{line[1].decode()}/{last.decode()}"
+                message = message._replace(path=path, url=message.url.with_path(path, encoded=True))
+        elif (parsed := self._parse(data[:body_at])) is not None:
+            if len(self._parsed) >= HEADS_MAX:
+                self._parsed.clear()
+            message, body_size = self._parsed[key] = parsed
+        else:
+            return None
+        parts = {part: last.decode()} if part else {}
+        return _Head(handler, message, parts, body_at, body_at + body_size)
+
+    def _parse(self, head: bytes) -> tuple[RawRequestMessage, int] | None:
+        """The result of aiohttp's parser and the size of the body; None for a request that needs
+        aiohttp's server."""
+        parser = self._parser or aiohttp.http.HttpRequestParser(self._inner, self._loop, BYTES_MAX)
         self._parser = None
         try:
-            ((message, payload),), _, _ = parser.feed_data(data[:body_at])
+            ((message, _),), _, _ = parser.feed_data(head)
         except (aiohttp.http.HttpProcessingError, ValueError):
             return None
         headers = message.headers
-        size = body_at + int(headers.get(_hdrs.CONTENT_LENGTH, 0))
+        body_size = int(headers.get(_hdrs.CONTENT_LENGTH, 0))
         if (
-            size > BYTES_MAX
+            len(head) + body_size > BYTES_MAX
             or message.should_close
-            or data.count(b"\n", 0, end) != len(headers)
+            or head.count(b"\n") != len(headers) + 2
             or _hdrs.TRANSFER_ENCODING in headers
             or _hdrs.CONTENT_ENCODING in headers
             or _hdrs.UPGRADE in headers
@@ -232,10 +247,10 @@ class DirectRequests:
             or any(map(self._shared.hosts.refusal, headers.getall(_hdrs.HOST, ())))
         ):
             return None
+        if body_size:
+            parser.feed_data(bytes(body_size))  # it only counts them
         self._parser = parser
-        request = web.Request(message, payload, inner, _NO_WRITER, _NO_TASK, loop)
-        handler, parts = route
-        return _Head(handler, request, parts, body_at, size)
+        return message, body_size
 
     def _start(self, head: _Head, body: bytes | None) -> None:
         if self._head is not None:
@@ -245,7 +260,11 @@ class DirectRequests:
         self._shared.tasks.add(self._task)
 
     async def _answer(self, head: _Head, body: bytes | None) -> None:
-        shared, request = self._shared, head.request
+        shared, payload = self._shared, _NO_PAYLOAD
+        if body is None:
+            payload = aiohttp.StreamReader(self._inner, BYTES_MAX, loop=self._loop)
+            payload.set_exception(ConnectionResetError("Connection lost"))
+        request = web.Request(head.message, payload, self._inner, _NO_WRITER, _NO_TASK, self._loop)
         started_s = self._loop.time() if shared.observer else 0.0
         response: Response | None = None
         try:

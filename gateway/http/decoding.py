@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import re
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import cache
 from typing import Any, Final
 from urllib.parse import parse_qsl
@@ -94,7 +94,13 @@ async def refuse_undefined(request: web.Request, query: Any, *, has_body: bool) 
             )
             detail = f"unknown parameter `{name[:40]}` in the URL: {allowed}"
             raise ApiError(Code.INVALID_FIELD, detail)
-    if not has_body and (await read_body(request)).strip() not in (b"", b"{}", b"null"):
+    if not has_body:
+        refuse_body(await read_body(request), known)
+
+
+def refuse_body(body: bytes, known: Sequence[str] = ()) -> None:
+    """Raise ApiError unless a body says nothing. `known` are the parameters of the request."""
+    if body.strip() not in (b"", b"{}", b"null"):
         advice = f"send {' or '.join(known)} in the URL" if known else "leave it out"
         raise ApiError(Code.INVALID_FIELD, f"this request has no body: {advice}")
 

@@ -37,6 +37,7 @@ from replicated_exchange.gateway.http.decoding import (
     json_decoder,
     parameters,
     read_body,
+    refuse_body,
     refuse_undefined,
 )
 from replicated_exchange.gateway.http.errors import ApiError, Code
@@ -225,8 +226,10 @@ class Endpoints:
                 identity = self.admit(note.identity, route.access, headers)
                 if "Exchange-Sequence" in request.headers:
                     await self._wait_for_event(request.headers["Exchange-Sequence"])
-                if is_strict and (data is None or (data and decode is None)):
+                if is_strict and data is None:
                     await refuse_undefined(request, route.query, has_body=decode is not None)
+                elif data and decode is None:
+                    refuse_body(data)
                 body = None
                 if decode is not None:
                     body = decode(await read_body(request) if data is None else data)

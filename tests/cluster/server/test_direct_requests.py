@@ -10,7 +10,12 @@ import uvloop
 from support.seeds import seeds
 
 from replicated_exchange.cluster.server import direct_requests
-from replicated_exchange.cluster.server.direct_requests import DIRECT, DirectRoutes, Reply
+from replicated_exchange.cluster.server.direct_requests import (
+    DIRECT,
+    HEADS_MAX,
+    DirectRoutes,
+    Reply,
+)
 from replicated_exchange.cluster.server.http_library import web
 from replicated_exchange.cluster.server.http_server import HttpServer
 from replicated_exchange.cluster.settings import Address
@@ -46,7 +51,7 @@ class Echo:
         await self.may_answer.wait()
         if body == b"bug":
             raise KeyError(body)
-        headers = {"Who": request.headers["Who"], **parts}
+        headers = {"Who": request.headers["Who"], "Path": request.path, **parts}
         if request.method == "DELETE":
             return Reply(204, headers, b"")
         return Reply(201, headers | {"Content-Type": "text/plain"}, body)
@@ -172,6 +177,21 @@ def test_a_plain_request_gets_the_same_answer_without_aiohttp(monkeypatch, piece
 )
 def test_any_other_request_is_left_to_aiohttp(request_bytes, status, asked):
     assert both_ways(request_bytes) == (status, asked)
+
+
+def test_requests_with_the_same_headers_keep_their_own_paths_and_bodies():
+    async def run():
+        async with connected() as (client, echo, server):
+            for number in map(str, range(2 * HEADS_MAX)):
+                _, headers, _ = await client.ask(delete(number))
+                assert (headers["Path"], headers["Part"]) == (f"/echo/{number}", number)
+                assert (await client.ask(post(number.encode())))[2] == number.encode()
+                assert (await client.ask(post(b"x", who=number)))[1]["Who"] == number
+            assert set(echo.asked) == {"direct"}
+            (requests,) = server._connections.values()
+            assert len(requests._parsed) <= HEADS_MAX
+
+    uvloop.run(run())
 
 
 def test_a_body_that_is_overdue_when_its_connection_ends_causes_no_failure(monkeypatch):
