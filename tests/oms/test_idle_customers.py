@@ -438,3 +438,17 @@ def test_customers_who_wake_between_the_pieces_of_long_work_change_no_balance(na
         limits = [state.ledger.accounts[one].share_limits("A") for one in names]
         results.append((facts, limits, state.clearing.unsettled))
     assert results[0] == results[1]
+
+
+def test_a_session_for_all_of_a_firm_trades_for_its_idle_and_its_new_customers():
+    broker = Broker(1, check=Check.SNAPSHOT, firm="FIRM")
+    broker.do(Kind.SET_SESSION_ACCOUNTS, "HOUSE", ("*",))
+    broker.do(*sign_up(1, "hash"))
+    broker.days(2)
+    for account in (ANN, BOB):
+        order = broker.new_order("HOUSE", BUY, 1, PRICE, "A", tif=1)
+        (accepted,) = of_kind(broker.do(*order[:3], account, *order[4:]), "ORDER_ACCEPTED")
+        assert accepted.account == account
+    broker.days(2)
+    canceled = of_kind(broker.do(Kind.SET_KYC_STATES, ((ANN, 5),)), "ORDER_CANCELED")
+    assert [each.account for each in canceled] == [ANN]

@@ -26,13 +26,13 @@ from replicated_exchange.gateway.order_entry import PastEvent
 from replicated_exchange.native.events import NumberedEvents
 from replicated_exchange.oms.commands import HOME, PARTITIONS_MAX
 from replicated_exchange.oms.events import (
-    AccountCalled,
     EmergencyClosed,
     Event,
     EventKind,
     SessionRestored,
     StatusSet,
 )
+from replicated_exchange.oms.events.table import decode
 from replicated_exchange.protocols.fix import NS_PER_SECOND, parse_utc_timestamp
 
 _OF_CALLS: Final = EventKind.ACCOUNT_CALLED, EventKind.CALL_ENDED
@@ -291,12 +291,14 @@ def _is_told(store: SessionStore, event: Event, seq: int, transact_time: str) ->
 
 def _is_copy_of_a_call(store: SessionStore, event: Event, number: int) -> bool:
     """The mark has the start of the latest call in ms, and the partition whose events report it:
-    the first that has, and then home."""
-    name = f"call {event[1]}"
-    since_ms, reporter = divmod(store.marks.get(name, number), PARTITIONS_MAX)
+    the first that has, and then home. The mark of release 1652e47a names only the session."""
+    call = decode(event)
+    name, of_session = f"call {call.owner} {call.account}", f"call {call.owner}"
+    mark = store.marks.get(name, store.marks.get(of_session, number))
+    since_ms, reporter = divmod(mark, PARTITIONS_MAX)
     if event[0] == EventKind.CALL_ENDED:
         return number != reporter
-    its_ms = AccountCalled(*event).since_ns // 10**6
+    its_ms = call.since_ns // 10**6
     if its_ms > since_ms or number == HOME:
         store.append_mark(name, its_ms * PARTITIONS_MAX + number)
     return its_ms <= since_ms and number != reporter
