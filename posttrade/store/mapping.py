@@ -107,14 +107,14 @@ ANSWERED_BYTES_MAX: Final = 1 << 20
 """The core keeps answers for later writes until their questions have this size."""
 _PACKED_TABLES: Final = (
     *(tables.ORDER_EVENTS, tables.ORDERS, tables.EXECUTIONS, tables.TRADES),
-    *(tables.ORDER_ATTRIBUTES, tables.REQUEST_PARTIES),
+    *(tables.ORDER_ATTRIBUTES, tables.REQUEST_PARTIES, tables.CANCEL_REJECTS),
 )
 
 
 class _Question(IntEnum):
     """Question in native/src/records/order_rows.c."""
 
-    FIRM, ORIGIN, TERMS, ATTRIBUTES, PARTIES = range(5)
+    FIRM, ORIGIN, ATTRIBUTES, REQUEST_ATTRIBUTES, PARTIES, REJECTED_HOLDER = range(6)
 
 
 @dataclass(slots=True)
@@ -337,13 +337,17 @@ class Mapper:
             case _Question.FIRM:
                 return pack((self._firms.get(name, ""),))
             case _Question.ORIGIN:
-                return pack(self._origin(name, "", data))
-            case _Question.TERMS:
-                return pack((terms_text(unpack(data), ()),))
+                *up_to_capacity, _ = self._origin(name, "", data)
+                return pack(up_to_capacity)
             case _Question.ATTRIBUTES:
                 return pack(_safe(*attributes_in(data) or ()))
+            case _Question.REQUEST_ATTRIBUTES:
+                return pack((_attributes_of_request(data),))
             case _Question.PARTIES:
-                return pack(_parties_of_request(name, data))
+                _, parties = capacity_and_parties(data)
+                return pack((parties,))
+            case _Question.REJECTED_HOLDER:
+                return pack(_safe(*self._holder_of_rejected(name, data.decode())))
 
     def _forget_answers(self) -> None:
         if self._core is not None:
@@ -381,9 +385,9 @@ class Mapper:
 
     def _request_parties(self, at: Row, session: str, memo: bytes) -> None:
         if memo[:1] == FIX_MEMO:
-            self._changes.rows[tables.REQUEST_PARTIES].append(
-                at + _parties_of_request(session, memo)
-            )
+            _, parties = capacity_and_parties(memo)
+            row = (*at, session, parties, _attributes_of_request(memo))
+            self._changes.rows[tables.REQUEST_PARTIES].append(row)
 
     def _origin(self, session: str, name: str, memo: bytes) -> Row:
         """The columns from `gateway` to `parties`."""
@@ -427,16 +431,19 @@ class Mapper:
         failed = f" ({order.failed_order})" if order.failed_order else ""
         why = order.reason, detail(order.found, order.limit) + failed
         self._add(tables.ORDER_EVENTS, *at, -seq, order.kind, *names, *state, 0, "", *why, terms)
-        # The event has the account that the client has sent: perhaps none, or that of another.
-        account = order.account
-        if (order.owner, account) not in self.memory.mandates:
-            account = self.memory.accounts.get(order.owner, account)
-        whose = order.owner, self._firms.get(account, ""), account
+        whose = order.owner, *self._holder_of_rejected(order.owner, order.account)
         head = _safe(-seq, day, seq, time_ns, *whose, order.symbol, name)
         origin = self._origin(order.owner, order.cl_ord_id, order.memo)
         self._attributes(at, order.memo)
         row = (*head, *origin, 1, *_safe(*state, order.reason), terms, seq, time_ns)
         self._changes.rows[tables.ORDERS].append(row)
+
+    def _holder_of_rejected(self, session: str, sent_account: str) -> tuple[str, str]:
+        """The firm and the account. The client has perhaps sent none, or that of another."""
+        account = sent_account
+        if (session, account) not in self.memory.mandates:
+            account = self.memory.accounts.get(session, account)
+        return self._firms.get(account, ""), account
 
     def _cancel_rejected(self, at: Row, event: e.CancelRejected) -> None:
         whose = event.order_id, event.owner, event.account, event.symbol
@@ -615,12 +622,14 @@ class Mapper:
         for session, account in dict(event.sessions).items():
             self.memory.accounts[session] = account
             self._add(tables.SESSIONS, *at, session, account)
+        self._forget_answers()
 
     def _mandates_changed(self, at: Row, event: e.MandatesStarted | e.MandatesEnded) -> None:
         is_active, mandates = event.kind == EventKind.MANDATES_STARTED, self.memory.mandates
         for session, account in event.mandates:
             (mandates.add if is_active else mandates.discard)((session, account))
             self._add(tables.MANDATES, *at, session, account, int(is_active))
+        self._forget_answers()
 
     def _session_opened(self, at: Row, event: e.SessionOpened) -> None:
         logon = storable(event.gateway_id), storable(event.address)
@@ -659,9 +668,9 @@ def fill_mark(execution_seq: int, *, is_busted: bool) -> tuple[str, Row]:
     return f"UPDATE executions SET is_busted = {is_busted:d} WHERE event_seq = ?", (execution_seq,)
 
 
-def _parties_of_request(session: str, memo: bytes) -> Row:
-    """The columns of `request_parties` from `session` on."""
-    return session, capacity_and_parties(memo)[1], (attributes_in(memo) or ("", 0, ""))[2]
+def _attributes_of_request(memo: bytes) -> str:
+    *_, attributes = attributes_in(memo) or ("",)
+    return attributes
 
 
 def _safe(*row: int | str) -> Row:

@@ -56,12 +56,41 @@ MEMOS = (
     *(b"", b"F", b"F528=A\x01", b"F448=T\xe9\x01447=P\x01452=12\x01529=5\x011724=5\x012594=2\x01"),
     *(b"O", b"O0YAxyz", b"O0YPabc", b"U0Y", Source("web-1", "[::1]:80", "\u00fc\0").memo()),
 )
+_FIELDS_OF_MEMOS = (
+    *("448=FIRM", "448=7", "448=", f"448={'c' * 70}", "447=D", "452=3", "452=12", "452=", "76=B"),
+    *("109=C", "439=F", "440=A", "523=desk", "803=4", "528=A", "528=P", "47=W", "529=5", "97=Y"),
+    *("1724=5", "2594=2", "2595=N", "2595=Y"),
+)
+_ODD_FIELDS = (
+    *('448=a"b', "448=a\\b", "447=\xe9", "523=\x7f", "448", "0448=x", "x=1", "", "452=x"),
+    *(
+        "452=4294967299",
+        "4294967744=x",
+        "448=a=b",
+        "\x01".join(["448=x"] * 17),
+        "528=" + "A" * 1_020,
+    ),
+    "\x01".join(["523=s"] * 5),
+)
 NAMES = ("\u00fc", "a\0b", "\x7f", "n" * 500, "n" * 501, "")
 VALUES = (
     *(None, True, 1.5, -1, 0, 2, 2**63 - 1, 2**63, -(2**63), b"", b"F", *NAMES),
     *((), (0,), (1, "x"), ((1,),), ("list", 1, 2), {"a": 1}),
 )
-_WITH_MEMO = (EventKind.ORDER_ACCEPTED, EventKind.ORDER_CANCELED, EventKind.ORDER_REPLACED)
+_WITH_MEMO = (
+    *(EventKind.ORDER_ACCEPTED, EventKind.ORDER_CANCELED, EventKind.ORDER_REPLACED),
+    *(EventKind.ORDER_REJECTED, EventKind.CANCEL_REJECTED),
+)
+
+
+def fix_memo(chance: Random) -> bytes:
+    """Parties and other fields in any order. Some have values that the core leaves to Python."""
+    fields = ["448=FIRST"] * chance.randrange(2) + chance.choices(
+        _FIELDS_OF_MEMOS, k=chance.randrange(9)
+    )
+    if chance.random() < 0.3:
+        fields.insert(chance.randrange(len(fields) + 1), chance.choice(_ODD_FIELDS))
+    return b"F" + "\x01".join(fields).encode("latin-1") + chance.choice((b"\x01", b"\x01", b""))
 
 
 def history(seed: int, steps: int) -> list[ReadBatch]:
@@ -85,7 +114,8 @@ def varied(chance: Random, event: tuple) -> tuple:
     """The event, perhaps with the memo of a gateway or with a name that must be escaped."""
     if event[0] not in _WITH_MEMO or chance.random() < 0.5:
         return event
-    named = EVENT_TYPES[event[0]].tuple_class(*event)._replace(memo=chance.choice(MEMOS))
+    memo = chance.choice(MEMOS) if chance.random() < 0.5 else fix_memo(chance)
+    named = EVENT_TYPES[event[0]].tuple_class(*event)._replace(memo=memo)
     if chance.random() < 0.05:
         # No gateway takes an order's name away, so the store reads an empty one as no change.
         is_request = event[0] == EventKind.ORDER_CANCELED and named.orig_cl_ord_id
@@ -213,7 +243,7 @@ def compare_wrong_events(seed: int, batches: list[ReadBatch]) -> Counter:
     accepted = next(event for event in events if event[0] == EventKind.ORDER_ACCEPTED)
     opening = (*accepted[:3], 1, *accepted[4:])
     for place, event in enumerate(events):
-        if event[0] not in mapping._PLACES or event[3] == 1:
+        if event[0] not in (*mapping._PLACES, *_WITH_MEMO) or event[3] == 1:
             continue
         at, value = chance.randrange(1, len(event) + 1), chance.choice(VALUES)
         wrong = chance.choice((event[:at], *[(*event[:at], value, *event[at + 1 :])] * 5))

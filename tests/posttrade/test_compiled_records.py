@@ -7,16 +7,19 @@ import tracemalloc
 import weakref
 from collections import Counter
 from contextlib import closing
+from random import Random
 
 import pytest
 import record_twins as twins
-from store_lab import ZONE, batches_of, select, state_of, write
+from store_lab import ZONE, batches_of, history_of_exits, select, state_of, write
 from support.store_check import assert_equal_stores
 
 from replicated_exchange import native
 from replicated_exchange.cluster.codec import pack
 from replicated_exchange.native.events import batches_with, kinds_in, of_kinds
 from replicated_exchange.oms.calendar import Calendar
+from replicated_exchange.oms.events import EventKind
+from replicated_exchange.oms.terms import Terms
 from replicated_exchange.posttrade.business_metrics import BusinessCounter
 from replicated_exchange.posttrade.consumer import Unavailable
 from replicated_exchange.posttrade.store import mapping, schema, sqlite
@@ -51,6 +54,37 @@ def test_the_core_makes_rows_of_each_of_its_tables(batches):
         counts["earlier"] += len(changes.packed_earlier_orders or ())
         counts["in Python"] += len(changes.rows[schema.ORDER_EVENTS])
     assert all(counts[each] for each in (*_PACKED_TABLES, "earlier", "in Python")), counts
+
+
+def new_orders(batches, endings):
+    """One write with an OrderAccepted for each ending, behind the first order of a day."""
+    order = next(e for batch in batches for _, e in batch.events if e[0] == 1 and len(e) == 16)
+    orders = [(*order[:3], n, *order[4:], *end) for n, end in enumerate(((), *endings), 1)]
+    return batches_of([orders])
+
+
+def test_any_parties_give_the_same_rows(batches):
+    chance = Random(1)
+    orders = new_orders(batches, [(twins.fix_memo(chance),) for _ in range(3_000)])
+    assert twins.rows_of(twins.packed(orders)) == (twins.rows_of(orders)[0], 3_000)
+
+
+def test_varying_parties_and_terms_need_no_further_question(batches, monkeypatch):
+    asked, answer = [], Mapper._answer
+    monkeypatch.setattr(Mapper, "_answer", lambda self, q: asked.append(q) or answer(self, q))
+    memo, count = b"F528=A\x01448=%d\x01447=D\x01452=3\x01523=x\x01803=2\x01", len(Terms._fields)
+    endings = [(memo % n, tuple(range(-n, count - n)), (f"L{n}", 1, 2, n, 0)) for n in range(50)]
+    orders = new_orders(batches, endings)
+    assert twins.rows_of(twins.packed(orders)) == (twins.rows_of(orders)[0], 50)
+    assert len(asked) == 3
+
+
+def test_the_core_makes_the_rows_of_linked_orders_and_of_rejections(in_sqlite):
+    twins.compare_stores(1, log := history_of_exits(), in_sqlite(), in_sqlite())
+    changes = Mapper(Calendar(ZONE), Memory(), {}).changes_of(twins.packed(log))
+    kind_at = schema.ORDER_EVENTS.columns.index("kind")
+    kinds = {row[kind_at] for row in changes.packed_rows[schema.ORDER_EVENTS]}
+    assert kinds >= {EventKind.ORDER_REJECTED, EventKind.ORDER_ACTIVATED, EventKind.ORDER_TRIGGERED}
 
 
 def test_the_history_has_the_same_messages_trades_and_quotes(batches):
@@ -94,9 +128,10 @@ def test_the_business_has_the_same_counts(batches):
     def counted(some):
         counter = BusinessCounter(None, None)
         for batch in some:
-            counter._count([batch], batches[20].events[1][0])
+            counter._count([batch], counted_through)
         return list(counter.collect())
 
+    counted_through = next(each.events[1][0] for each in batches[20:] if len(each.events) > 2)
     assert counted(twins.packed(batches)) == counted(batches)
 
 

@@ -1,17 +1,18 @@
 /* The frequent events about orders become rows of the store. Mapper in posttrade/store/mapping.py
  * is the reference, and schema.py beside it has the columns.
  *
- * The core makes no text. It asks Python for firms, origins, terms and parties, once for each
- * different question, and copies the packed answers into the rows. */
+ * The core asks Python for the texts that repeat, such as firms and origins, once for each different
+ * question, and copies the packed answers into the rows. texts.c makes the others. */
 #include "base/names.h"
 #include "base/output.h"
 #include "base/wire.h"
 #include "records.h"
+#include "texts.h"
 
-enum { LONGEST_TEXT = 500, STATE_FIELDS = 9, ARRAY_32 = 0xdd, ARRAY_32_SIZE = 5 };
-enum { FIX_MEMO = 'F', OUCH_MEMO = 'O', OUCH_REPLACE_MEMO = 'U', OUCH_ATTRIBUTION_SIZE = 4 };
+enum { LONGEST_TEXT = 500, ASKED_FIELDS = 5, ARRAY_32 = 0xdd, ARRAY_32_SIZE = 5 };
+enum { LONGEST_FACT = 240, CANCEL_REJECTED_FIELDS = 12 };
 
-typedef enum { FIRM, ORIGIN, TERMS, ATTRIBUTES, PARTIES } Question;
+typedef enum { FIRM, ORIGIN, ATTRIBUTES, REQUEST_ATTRIBUTES, PARTIES, REJECTED_HOLDER } Question;
 
 /* In the order of the result of `finish`. */
 typedef enum {
@@ -21,11 +22,12 @@ typedef enum {
     TRADES,
     ORDER_ATTRIBUTES,
     REQUEST_PARTIES,
+    CANCEL_REJECTS,
     EARLIER_ORDERS,
     TABLES
 } Table;
 
-static const size_t WIDTHS[TABLES] = {22, 29, 17, 15, 6, 6, 29};
+static const size_t WIDTHS[TABLES] = {22, 29, 17, 15, 6, 6, 12, 29};
 
 /* Packed values in an Output, which may move. */
 typedef struct {
@@ -44,6 +46,7 @@ typedef struct {
     PyObject *answer, *orders_of_python;
     Names questions; /* the target is the place of the answer in `answers` */
     Output question, answers;
+    Output text; /* of the column that is being made */
     Names order_ids; /* the target is the place in `orders` */
     OrderRow *orders;
     size_t orders_room;
@@ -67,7 +70,10 @@ typedef enum {
     MATCH_NUMBER,
     LIQUIDITY,
     FEE,
-    REASON
+    REASON,
+    FOUND,
+    LIMIT_FIELD,
+    FAILED_ORDER
 } Field;
 
 typedef struct {
@@ -81,7 +87,10 @@ static const Layout LAYOUTS[] = {
                         {CHANGED_QTY, LAST_PRICE, MATCH_NUMBER, LIQUIDITY, TERMS_FIELD, FEE, LINK}},
     [ORDER_CANCELED] = {3, {FORMER_NAME, CHANGED_QTY, REASON, PREVENTED, TERMS_FIELD, LINK, MEMO}},
     [ORDER_REPLACED] = {1, {FORMER_NAME, MEMO, TERMS_FIELD, LINK}},
-    [ORDER_REDUCED] = {1, {CHANGED_QTY, PREVENTED, TERMS_FIELD, LINK}},
+    [ORDER_REJECTED] = {3, {REASON, FOUND, LIMIT_FIELD, MEMO, TERMS_FIELD, LINK, FAILED_ORDER}},
+    [ORDER_REDUCED] = {1, {CHANGED_QTY, PREVENTED, TERMS_FIELD, LINK, REASON}},
+    [ORDER_TRIGGERED] = {0, {TERMS_FIELD, LINK}},
+    [ORDER_ACTIVATED] = {0, {TERMS_FIELD, LINK}},
     [ORDER_RESTATED] = {1, {CHANGED_QTY, TERMS_FIELD, LINK}},
 };
 
@@ -90,7 +99,9 @@ typedef struct {
     uint64_t kind;
     Text session, name, account, symbol, state, former_name, memo, terms;
     int64_t seq, order_id, side, changed_qty, last_price, match_number, liquidity, fee, reason;
-    bool is_prevented;
+    bool is_prevented, has_rejected_state;
+    Link link;
+    Fact found, limit;
 } OrderEvent;
 
 /* A text that values.storable leaves as it is. */
@@ -102,14 +113,47 @@ static Text read_storable(Reader *reader)
     return text;
 }
 
-/* An array of integers; NO_TEXT for an empty one. */
+/* A short array of integers; NO_TEXT for an empty one. */
 static Text read_numbers(Reader *reader)
 {
     const uint8_t *start = reader->at;
     size_t count = read_array(reader);
+    if (count > TERMS_FIELDS)
+        fail(reader);
     for (size_t i = 0; i < count && !reader->failed; i++)
         read_signed(reader);
     return count ? (Text){start, (size_t)(reader->at - start)} : NO_TEXT;
+}
+
+static Link read_link(Reader *reader)
+{
+    size_t count = read_array(reader);
+    if (count == 0)
+        return (Link){0};
+    Link link = {.exists = true, .list_id = read_storable(reader)};
+    for (size_t i = 0; i < LINK_NUMBERS; i++)
+        link.numbers[i] = read_signed(reader);
+    if (count != 1 + LINK_NUMBERS || !is_plain_in_json(link.list_id))
+        fail(reader);
+    return link;
+}
+
+/* Two such facts and their labels fit into LONGEST_TEXT. */
+static Fact read_fact(Reader *reader)
+{
+    if (!starts_str(next_type(reader)))
+        return (Fact){.is_number = true, .number = read_signed(reader)};
+    Fact fact = {.text = read_storable(reader)};
+    if (fact.text.size > LONGEST_FACT)
+        fail(reader);
+    return fact;
+}
+
+/* A number that mapping._safe leaves as it is. */
+static int64_t read_safe(Reader *reader)
+{
+    int64_t number = read_signed(reader);
+    return number == INT64_MIN ? (int64_t)fail(reader) : number;
 }
 
 static void read_field(Reader *reader, Field field, OrderEvent *event)
@@ -124,8 +168,11 @@ static void read_field(Reader *reader, Field field, OrderEvent *event)
     case MATCH_NUMBER: event->match_number = read_signed(reader); break;
     case LIQUIDITY: event->liquidity = read_signed(reader); break;
     case FEE: event->fee = read_signed(reader); break;
-    case REASON: event->reason = read_signed(reader); break;
-    case LINK: read_array(reader) ? fail(reader) : 0; break;
+    case REASON: event->reason = read_safe(reader); break;
+    case LINK: event->link = read_link(reader); break;
+    case FOUND: event->found = read_fact(reader); break;
+    case LIMIT_FIELD: event->limit = read_fact(reader); break;
+    case FAILED_ORDER: read_str(reader).size ? fail(reader) : 0; break;
     case END: fail(reader); break;
     }
 }
@@ -138,9 +185,12 @@ static void read_leading_fields(Reader *reader, OrderEvent *event)
     event->account = read_storable(reader);
     event->symbol = read_storable(reader);
     const uint8_t *state = reader->at;
-    event->side = read_signed(reader);
-    for (int i = 1; i < STATE_FIELDS; i++)
-        read_signed(reader);
+    event->side = read_safe(reader);
+    for (int i = 1; i < ASKED_FIELDS; i++)
+        read_safe(reader);
+    int64_t cum_qty = read_signed(reader), leaves_qty = read_signed(reader);
+    int64_t cum_value = read_signed(reader), ord_status = read_signed(reader);
+    event->has_rejected_state = !cum_qty && !leaves_qty && !cum_value && ord_status == REJECTED;
     event->state = (Text){state, (size_t)(reader->at - state)};
     read_unsigned(reader); /* order_reference_number */
 }
@@ -155,7 +205,7 @@ static bool is_of_python(const OrderRows *self, int64_t order_id)
     return is_in;
 }
 
-/* False: the event is left to Python, as are those of linked orders and orders of earlier days. */
+/* False: the event is left to Python, as are duplicates and the events of earlier days' orders. */
 static bool read_order_event(const OrderRows *self, const Events *events, size_t place,
                              OrderEvent *event)
 {
@@ -171,13 +221,18 @@ static bool read_order_event(const OrderRows *self, const Events *events, size_t
     read_leading_fields(&reader, event);
     for (size_t i = 0; i < fields - ORDER_FIELDS && !reader.failed; i++)
         read_field(&reader, layout->fields[i], event);
-    return !reader.failed && event->order_id >= self->first_order_id &&
-           !is_of_python(self, event->order_id);
+    if (reader.failed)
+        return false;
+    if (event->kind == ORDER_REDUCED && (event->is_prevented || !event->link.exists))
+        event->reason = 0;
+    if (event->kind != ORDER_REJECTED)
+        return event->order_id >= self->first_order_id && !is_of_python(self, event->order_id);
+    bool is_duplicate = event->order_id != 0;
+    event->order_id = -event->seq;
+    return !is_duplicate && event->has_rejected_state;
 }
 
 /* --- writing ---------------------------------------------------------------------------------- */
-
-#define LITERAL(text) ((Text){(const uint8_t *)(text), sizeof(text) - 1})
 
 static void add_number(Output *output, int64_t value)
 {
@@ -205,6 +260,14 @@ static Span add_packed(Output *output, Text values)
 static Text text_in(const Output *output, Span span)
 {
     return (Text){(const uint8_t *)PyBytes_AS_STRING(output->bytes) + span.start, span.size};
+}
+
+/* Move `self->text` into a row. */
+static Span add_made_text(OrderRows *self, Output *row)
+{
+    Span whole = span_since(&self->text, 0);
+    self->text.size = 0;
+    return add_text(row, whole.size ? text_in(&self->text, whole) : NO_TEXT);
 }
 
 static Output *begin_row(OrderRows *self, Table table)
@@ -265,29 +328,48 @@ static Text ask(OrderRows *self, Question subject, Text name, Text bytes)
     return (Text){answer + 4, load_big(answer, 4)};
 }
 
-static bool starts_with(Text memo, uint8_t letter)
-{
-    return memo.size > 0 && memo.at[0] == letter;
-}
-
 /* --- rows ------------------------------------------------------------------------------------- */
 
 /* The columns session, firm, account and symbol. */
 static void add_holder(OrderRows *self, Output *row, const OrderEvent *event)
 {
     add_text(row, event->session);
-    add_packed(row, ask(self, FIRM, event->account, NO_TEXT));
-    add_text(row, event->account);
+    if (event->kind == ORDER_REJECTED) {
+        add_packed(row, ask(self, REJECTED_HOLDER, event->session, event->account));
+    } else {
+        add_packed(row, ask(self, FIRM, event->account, NO_TEXT));
+        add_text(row, event->account);
+    }
     add_text(row, event->symbol);
 }
 
-/* Mapper._origin */
-static Text origin_of(OrderRows *self, const OrderEvent *event)
+static void add_parties(OrderRows *self, Output *row, const Attribution *attribution)
 {
-    Text memo = event->memo;
-    if (starts_with(memo, OUCH_MEMO)) /* the rest differs with each order */
-        memo.size = Py_MIN(memo.size, (size_t)OUCH_ATTRIBUTION_SIZE);
-    return ask(self, ORIGIN, event->session, memo);
+    if (attribution->has_unread_parties) {
+        add_packed(row, ask(self, PARTIES, NO_TEXT, attribution->rest));
+    } else {
+        add_parties_text(&self->text, attribution);
+        add_made_text(self, row);
+    }
+}
+
+static bool is_entry(const OrderEvent *event)
+{
+    return event->kind == ORDER_ACCEPTED || event->kind == ORDER_REJECTED;
+}
+
+/* Mapper._origin and Mapper._attributes */
+static void add_origin(OrderRows *self, Output *head, const OrderEvent *event)
+{
+    Attribution attribution;
+    read_attribution(event->memo, &attribution);
+    add_packed(head, ask(self, ORIGIN, event->session, attribution.rest));
+    add_parties(self, head, &attribution);
+    if (!starts_with(event->memo, FIX_MEMO))
+        return;
+    Text values = ask(self, ATTRIBUTES, NO_TEXT, attribution.rest);
+    if (values.size)
+        add_packed(begin_row_of(self, ORDER_ATTRIBUTES, event), values);
 }
 
 /* Mapper._entered and Mapper._entered_earlier */
@@ -295,16 +377,17 @@ static Span add_head(OrderRows *self, const OrderEvent *event)
 {
     Output *head = &self->heads;
     size_t start = head->size;
-    bool is_new = event->kind == ORDER_ACCEPTED;
     add_number(head, event->order_id);
     add_number(head, self->day);
     add_number(head, event->seq);
     add_number(head, self->time_ns);
     add_holder(self, head, event);
     add_text(head, event->former_name.size ? event->former_name : event->name);
-    add_packed(head,
-               is_new ? origin_of(self, event) : LITERAL("\xa0\xa0\xa0\xa0\xa0")); /* 5 x "" */
-    add_number(head, is_new);
+    if (is_entry(event))
+        add_origin(self, head, event);
+    else
+        add_packed(head, LITERAL("\xa0\xa0\xa0\xa0\xa0")); /* 5 x "" */
+    add_number(head, is_entry(event));
     return span_since(head, start);
 }
 
@@ -318,32 +401,40 @@ static OrderRow *order_of(OrderRows *self, const OrderEvent *event)
         RESERVE(self->orders, self->orders_room, place + 1);
         self->orders[place] = (OrderRow){.order_id = event->order_id,
                                          .head = add_head(self, event),
-                                         .is_new = event->kind == ORDER_ACCEPTED};
+                                         .is_new = is_entry(event)};
         entry = names_add(&self->order_ids, key, hash);
         *target_of(&self->order_ids, entry) = (uint32_t)place;
     }
     return &self->orders[*target_of(&self->order_ids, entry)];
 }
 
-/* Mapper._attributes and Mapper._request_parties */
-static void add_attribution(OrderRows *self, const OrderEvent *event)
+/* Mapper._request_parties */
+static void add_request_parties(OrderRows *self, const OrderEvent *event)
 {
-    bool is_entry = event->kind == ORDER_ACCEPTED;
-    Text values = ask(self, is_entry ? ATTRIBUTES : PARTIES, event->session, event->memo);
-    if (values.size)
-        add_packed(begin_row_of(self, is_entry ? ORDER_ATTRIBUTES : REQUEST_PARTIES, event),
-                   values);
+    if (!starts_with(event->memo, FIX_MEMO))
+        return;
+    Attribution attribution;
+    read_attribution(event->memo, &attribution);
+    Output *row = begin_row_of(self, REQUEST_PARTIES, event);
+    add_text(row, event->session);
+    add_parties(self, row, &attribution);
+    add_packed(row, ask(self, REQUEST_ATTRIBUTES, NO_TEXT, attribution.rest));
 }
 
-static Text detail_of(const OrderEvent *event)
+static void add_detail(OrderRows *self, Output *row, const OrderEvent *event)
 {
-    if (event->kind == ORDER_REPLACED && starts_with(event->memo, OUCH_REPLACE_MEMO))
-        return LITERAL("new priority");
-    bool is_prevention = event->kind == ORDER_REDUCED && event->is_prevented;
-    return is_prevention ? LITERAL("self-trade prevention") : NO_TEXT;
+    if (event->kind == ORDER_REJECTED || event->kind == CANCEL_REJECTED)
+        add_detail_text(&self->text, event->found, event->limit);
+    else if (event->kind == ORDER_REPLACED && starts_with(event->memo, OUCH_REPLACE_MEMO))
+        add_output(&self->text, LITERAL("new priority"));
+    else if (event->kind == ORDER_REDUCED && event->is_prevented)
+        add_output(&self->text, LITERAL("self-trade prevention"));
+    else if (event->kind == ORDER_REDUCED && event->link.exists)
+        add_output(&self->text, LITERAL("with its list"));
+    add_made_text(self, row);
 }
 
-/* The loop of Mapper.changes_of */
+/* The loop of Mapper.changes_of, and Mapper._rejected */
 static void add_order_event(OrderRows *self, const OrderEvent *event)
 {
     OrderRow *order = order_of(self, event);
@@ -357,19 +448,59 @@ static void add_order_event(OrderRows *self, const OrderEvent *event)
     add_number(row, event->changed_qty);
     Span former_name = add_text(row, event->former_name);
     add_number(row, event->reason);
-    add_text(row, detail_of(event));
-    if (event->terms.size)
-        order->terms = add_packed(row, ask(self, TERMS, NO_TEXT, event->terms));
-    else
+    add_detail(self, row, event);
+    if (event->terms.size) {
+        add_terms_text(&self->text, event->terms, &event->link);
+        order->terms = add_made_text(self, row);
+    } else {
         add_text(row, NO_TEXT);
-    if (event->kind == ORDER_CANCELED) {
-        order->name = event->former_name.size ? former_name : order->name;
-        order->reason = event->reason;
     }
+    if (event->kind == ORDER_CANCELED && event->former_name.size)
+        order->name = former_name;
+    if (event->kind == ORDER_CANCELED || event->kind == ORDER_REJECTED)
+        order->reason = event->reason;
     order->last_seq = event->seq;
     order->last_ns = self->time_ns;
-    if (starts_with(event->memo, FIX_MEMO))
-        add_attribution(self, event);
+    if (!is_entry(event))
+        add_request_parties(self, event);
+}
+
+/* Mapper._cancel_rejected. False: the event is of another kind, or is left to Python. */
+static bool take_cancel_reject(OrderRows *self, const Events *events, size_t place)
+{
+    if (place >= events->count || events->numbers[place] > INT64_MAX)
+        return false;
+    Reader reader = read_event(events, place);
+    size_t fields = read_array(&reader);
+    OrderEvent event = {.kind = read_unsigned(&reader), .seq = (int64_t)events->numbers[place]};
+    if (event.kind != CANCEL_REJECTED || fields < CANCEL_REJECTED_FIELDS)
+        return false;
+    event.session = read_storable(&reader);
+    event.name = read_storable(&reader);
+    event.former_name = read_storable(&reader);
+    event.order_id = read_safe(&reader);
+    event.account = read_storable(&reader);
+    event.symbol = read_storable(&reader);
+    read_signed(&reader); /* ord_status */
+    int64_t response_to = read_safe(&reader);
+    event.reason = read_safe(&reader);
+    event.found = read_fact(&reader);
+    event.limit = read_fact(&reader);
+    event.memo = fields > CANCEL_REJECTED_FIELDS ? read_bin(&reader) : NO_TEXT;
+    if (reader.failed)
+        return false;
+    Output *row = begin_row_of(self, CANCEL_REJECTS, &event);
+    add_number(row, event.order_id);
+    add_text(row, event.session);
+    add_text(row, event.account);
+    add_text(row, event.symbol);
+    add_text(row, event.name);
+    add_text(row, event.former_name);
+    add_number(row, response_to);
+    add_number(row, event.reason);
+    add_detail(self, row, &event);
+    add_request_parties(self, &event);
+    return true;
 }
 
 /* Mapper._executed */
@@ -395,7 +526,7 @@ static bool removes(const OrderEvent *side)
     return removes_liquidity((uint64_t)side->liquidity);
 }
 
-static void add_party(Output *row, const OrderEvent *side)
+static void add_trade_side(Output *row, const OrderEvent *side)
 {
     add_number(row, side->seq);
     add_number(row, side->order_id);
@@ -417,8 +548,8 @@ static void add_trade(OrderRows *self, const OrderEvent *first, const OrderEvent
     add_number(row, second->changed_qty);
     add_number(row, second->last_price);
     add_number(row, removes(buy) ? BUY : removes(sell) ? SELL : 0);
-    add_party(row, buy);
-    add_party(row, sell);
+    add_trade_side(row, buy);
+    add_trade_side(row, sell);
     add_number(row, 0); /* is_busted */
 }
 
@@ -427,7 +558,7 @@ static size_t take_at(OrderRows *self, const Events *events, size_t place)
 {
     OrderEvent event, other;
     if (!read_order_event(self, events, place, &event))
-        return 0;
+        return take_cancel_reject(self, events, place);
     if (event.kind != ORDER_EXECUTED) {
         add_order_event(self, &event);
         return 1;
@@ -459,21 +590,21 @@ static int by_order_id(const void *one, const void *other)
     return (first > second) - (first < second);
 }
 
-/* Earlier orders are sorted, so that the database visits each of their pages once. */
+/* Rejected and earlier orders are sorted, so that the database visits each of their pages once. */
 static void add_orders(OrderRows *self)
 {
-    const OrderRow **earlier = allocated(calloc(self->order_ids.count + 1, sizeof *earlier));
+    const OrderRow **others = allocated(calloc(self->order_ids.count + 1, sizeof *others));
     size_t count = 0;
     for (size_t i = 0; i < self->order_ids.count; i++) {
-        if (self->orders[i].is_new)
+        if (self->orders[i].is_new && self->orders[i].order_id > 0)
             add_order(self, &self->orders[i]);
         else
-            earlier[count++] = &self->orders[i];
+            others[count++] = &self->orders[i];
     }
-    qsort(earlier, count, sizeof *earlier, by_order_id);
+    qsort(others, count, sizeof *others, by_order_id);
     for (size_t i = 0; i < count; i++)
-        add_order(self, earlier[i]);
-    free(earlier);
+        add_order(self, others[i]);
+    free(others);
 }
 
 static PyObject *finish_table(OrderRows *self, Table table)
@@ -542,6 +673,7 @@ static void rows_dealloc(OrderRows *self)
     Py_XDECREF(self->heads.bytes);
     Py_XDECREF(self->question.bytes);
     Py_XDECREF(self->answers.bytes);
+    Py_XDECREF(self->text.bytes);
     Py_DECREF(self->answer);
     Py_DECREF(self->orders_of_python);
     Py_TYPE(self)->tp_free(self);
