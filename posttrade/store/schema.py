@@ -246,6 +246,26 @@ def create_table(table: Table, dialect: Dialect) -> Iterator[str]:
         yield f"CREATE INDEX {name} ON {table.name} ({names}){where}{condition}"
 
 
+RANGE_EVENTS: Final = 1 << 18
+"""The events in one range of an index of client order IDs."""
+RANGED_INDEXES: Final = {
+    "orders_by_day_first_cl_ord_id": (
+        "orders_by_day_part_first_cl_ord_id ON orders "
+        f"(event_seq / {RANGE_EVENTS}, first_cl_ord_id, day)"
+    ),
+    "order_events_by_cl_ord_id": (
+        "order_events_by_day_part_cl_ord_id ON order_events "
+        f"(event_seq / {RANGE_EVENTS}, cl_ord_id) WHERE kind = 4"
+    ),
+}
+"""The indexes that SQLite has in place of those with these names. They belong to no version, and
+release 0.5 can search in them because their names contain `_by_day_`.
+
+Random IDs, such as UUIDs, are scattered over a whole index, and SQLite writes each changed page at
+each commit. With ranges, they are scattered only over the pages of the latest range. A search
+visits each range, which PostgreSQL before version 18 cannot do."""
+
+
 def _first_tables(dialect: Dialect) -> Iterator[str]:
     for table in TABLES:
         if table is EXECUTIONS:

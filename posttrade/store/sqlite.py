@@ -45,6 +45,10 @@ _WRITER_SETTINGS: Final = (
 _WITHOUT_STEPS: Final = "wal_autocheckpoint = 512"
 """The journals of the nodes then wait for a whole checkpoint."""
 _LARGE: Final = (*(table.name for table in TABLES if table.is_daily), ROUTES.name)
+_STATISTICS_OF_DAYS: Final = "10000000 100000 100"
+"""The rows of an index, and those with the same values in its first columns."""
+_STATISTICS_OF_RANGES: Final = "10000000 5000000 1 1"
+"""It claims two ranges, so that the planner prefers a client order ID to an account."""
 _DAMAGED: Final = (sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB)
 
 
@@ -201,13 +205,14 @@ class Sqlite(Database):
 
     def advise_planner(self) -> None:
         """Fixed statistics of a large store, since ANALYZE would read all of it. With them, a query
-        that names no day still uses an index that starts with the day, once for each day."""
+        that names no day still uses an index that starts with the day, once for each day. The
+        same holds for ranges."""
         self.execute("ANALYZE sqlite_master")  # creates sqlite_stat1
         self.execute(f"DELETE FROM sqlite_stat1 WHERE tbl IN {_LARGE}")
         indexes = list(self.rows("SELECT tbl_name, name FROM sqlite_master WHERE type = 'index'"))
         for table, index in indexes:
             if table in _LARGE and "_by_day_" in index:
-                rows = f"10000000 100000 {1 if index.endswith('cl_ord_id') else 100}"
+                rows = _STATISTICS_OF_RANGES if "_by_day_part_" in index else _STATISTICS_OF_DAYS
                 self.execute("INSERT INTO sqlite_stat1 VALUES (?, ?, ?)", (table, index, rows))
         self.execute("ANALYZE sqlite_master")  # reads it
 

@@ -35,6 +35,10 @@ def prepare(database: Database, time_zone: str) -> StoreState:
                 database.execute(statement)
         for name, query in views(database.dialect).items():
             database.execute(f"CREATE VIEW {name} AS {query}")
+    if database.dialect is Dialect.SQLITE:
+        for replaced, index in tables.RANGED_INDEXES.items():
+            database.execute(f"DROP INDEX IF EXISTS {replaced}")
+            database.execute(f"CREATE INDEX IF NOT EXISTS {index}")
     database.advise_planner()  # also after the ANALYZE of a store that was still small
     if state is None or version < VERSION:
         state = state or StoreState(VERSION, database.location.exchange_id, time_zone)

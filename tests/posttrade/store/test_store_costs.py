@@ -20,6 +20,7 @@ from replicated_exchange.posttrade.ledger import reading, saving
 from replicated_exchange.posttrade.ledger import writer as ledger_writer
 from replicated_exchange.posttrade.store import schema, upkeep
 from replicated_exchange.posttrade.store.connect import connect, read_store
+from replicated_exchange.posttrade.store.database import StoreState
 
 
 def prepared(location):
@@ -31,15 +32,16 @@ def prepared(location):
 
 
 def named_rows(table, numbers):
-    """Orders or replaces with random names. Their events lie far apart, as on a busy day."""
+    """Orders or replaces with random names. A thousand of them make a day, and fill a range."""
     chance, blanks = Random(numbers.start), ["" if each == "text" else 0 for each in table.types]
     for number in numbers:
-        given = {"order_id": number, "event_seq": number << 12, "kind": 4}
+        given = {"order_id": number, "day": number // 1_000, "kind": 4}
+        given["event_seq"] = number * schema.RANGE_EVENTS // 1_000
         given |= dict.fromkeys(("cl_ord_id", "first_cl_ord_id"), chance.randbytes(18).hex())
         yield tuple(map(given.get, table.columns, blanks))
 
 
-def test_a_search_for_a_name_takes_one_step_in_a_day_even_after_an_early_analyze(in_sqlite):
+def test_a_search_for_a_name_takes_one_step_in_a_range_even_after_an_early_analyze(in_sqlite):
     tables, location = (schema.ORDERS, schema.ORDER_EVENTS), in_sqlite()
     with prepared(location) as database:
         for table in tables:
@@ -48,21 +50,63 @@ def test_a_search_for_a_name_takes_one_step_in_a_day_even_after_an_early_analyze
     with prepared(location) as database:
         for table in tables:
             database.insert(table, named_rows(table, range(2, 5_000)))
+        database.insert(schema.DAYS, [(day, 0, 0) for day in range(20)])
     (name,) = select(location, "SELECT cl_ord_id FROM orders WHERE order_id = 3000")
     with closing(sqlite3.connect(location.path)) as db:
         db.execute("SELECT * FROM store")  # reads the schema
         for rows in (
             "orders WHERE first_cl_ord_id = ?",
             "orders WHERE first_cl_ord_id IN (?, 'x') ORDER BY order_id DESC LIMIT 1",
-            "orders_view WHERE day = 0 AND first_cl_ord_id = ?",
+            "orders_view WHERE day = 3 AND first_cl_ord_id = ?",
             "orders WHERE day BETWEEN 0 AND 9 AND first_cl_ord_id = ?",
-            "orders WHERE day = 0 AND account = '' AND first_cl_ord_id = ? ORDER BY order_id",
+            "orders WHERE day = 3 AND account = '' AND first_cl_ord_id = ? ORDER BY order_id",
+            "orders WHERE day IN (SELECT day FROM days) AND first_cl_ord_id = ?",
+            "orders WHERE day IN (2, 3) AND first_cl_ord_id IN (?, 'x') AND event_seq > 5",
+            "(SELECT e.order_id FROM orders o JOIN order_events_view e ON e.order_id = o.order_id "
+            "AND e.day >= o.day WHERE o.first_cl_ord_id = ? ORDER BY e.event_seq)",
+            "order_events AS e JOIN orders USING (order_id) WHERE e.kind = 4 AND e.cl_ord_id = ?",
+            "orders WHERE day = 3 AND order_id IN (SELECT order_id FROM orders WHERE day = 3 AND "
+            "first_cl_ord_id = ?1 UNION SELECT order_id FROM order_events WHERE kind = 4 AND "
+            "cl_ord_id = ?1) ORDER BY order_id",
             "order_events WHERE kind = 4 AND cl_ord_id = ? ORDER BY event_seq",
         ):
             steps = count()
             db.set_progress_handler(lambda steps=steps: next(steps) < 0, 1)
             assert db.execute(f"SELECT order_id FROM {rows}", name).fetchall() == [(3000,)]
-            assert next(steps) < 100, rows
+            assert next(steps) < 300, rows
+
+
+@pytest.mark.parametrize("table", [schema.ORDERS, schema.ORDER_EVENTS], ids=lambda t: t.name)
+def test_a_write_of_random_names_changes_no_more_pages_in_a_large_store(in_sqlite, table):
+    def pages_of_a_write(earlier):
+        with prepared(in_sqlite()) as database:
+            rows = [(*row[:1], 0, *row[2:]) for row in named_rows(table, range(earlier + 500))]
+            database.insert(table, rows[:earlier])
+            database.one("PRAGMA wal_checkpoint(TRUNCATE)")
+            database.insert(table, rows[earlier:])
+            _, pages, _ = database.one("PRAGMA wal_checkpoint")
+        return pages
+
+    assert pages_of_a_write(20_300) < 1.5 * pages_of_a_write(1_300)
+
+
+def test_the_store_of_a_release_gets_its_ranges_at_the_first_start(in_sqlite):
+    def indexes():
+        return {name for (name,) in select(location, "SELECT name FROM sqlite_master")}
+
+    with closing(connect(location := in_sqlite(), writes=True)) as database:
+        for migration in schema.MIGRATIONS:
+            for statement in migration(database.dialect):
+                database.execute(statement)
+        upkeep.save_state(database, StoreState(schema.VERSION, "", "UTC"))
+        database.insert(schema.ORDERS, rows := list(named_rows(schema.ORDERS, range(3_000))))
+    assert indexes() >= set(schema.RANGED_INDEXES)
+    with prepared(location):
+        assert indexes().isdisjoint(schema.RANGED_INDEXES)
+    search = "SELECT * FROM orders WHERE first_cl_ord_id = ?"
+    name = rows[2_500][schema.ORDERS.columns.index("first_cl_ord_id")]
+    assert select(location, search, name) == [rows[2_500]]
+    assert "_by_day_part_" in select(location, f"EXPLAIN QUERY PLAN {search}", name)[0][-1]
 
 
 def trading(writes, size, behind=0):
