@@ -158,6 +158,8 @@ def learn_surveillance(
     means: dict[int, str | None],
     replace: str,
     reduction: str,
+    blank_activity: object,
+    blank_pair: object,
 ) -> None:
     """Find the fields that native/src/surveillance/surveillance.h names, and keep the functions and
     texts of posttrade.surveillance. `means` has the reasons of the cancels that the core takes."""

@@ -172,10 +172,6 @@ class Activity:
             kept.remove(min(kept, key=lambda each: each.placed.quantity))
         self.withdrawn = tuple(kept)
 
-    @property
-    def past_orders(self) -> int:
-        return len(self.fills) + len(self.pulled) + len(self.withdrawn)
-
     def forget_past_orders(self) -> None:
         self.fills, self.pulled, self.withdrawn = [], [], ()
 

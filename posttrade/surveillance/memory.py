@@ -7,9 +7,10 @@ entry for each account or instrument of the exchange, and need no limit.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, field
-from itertools import islice, takewhile
+from itertools import chain, islice, takewhile
+from operator import attrgetter
 from typing import Any, Final, NamedTuple, TypeVar
 
 from replicated_exchange.posttrade.surveillance.alerts import Step
@@ -24,6 +25,7 @@ from replicated_exchange.posttrade.surveillance.rules.habits import Hint
 from replicated_exchange.posttrade.surveillance.rules.pairs import Pair
 
 NEVER: Final = 1 << 63
+_PAST: Final = attrgetter("fills", "pulled", "withdrawn")
 
 _Key = TypeVar("_Key")
 _Value = TypeVar("_Value")
@@ -114,8 +116,7 @@ class Memory:
         return instrument
 
     def activities(self) -> Iterator[Activity]:
-        for instrument in self.instruments.values():
-            yield from instrument.activities.values()
+        return chain.from_iterable(each.activities.values() for each in self.instruments.values())
 
     def sizes(self) -> dict[str, int]:
         """The entries that each limit counts."""
@@ -125,7 +126,7 @@ class Memory:
             "journal": sum(each.book.entries for each in instruments),
             "orders": len(self.orders),
             "activities": sum(len(each.activities) for each in instruments),
-            "past_orders": sum(each.past_orders for each in self.activities()),
+            "past_orders": _past_orders(self.activities()),
             "positions": sum(len(each.positions) for each in instruments),
             "pairs": len(self.pairs),
             "purses": len(self.purses),
@@ -151,9 +152,8 @@ class Memory:
     def cut(self, limits: Limits) -> None:
         """Bring each table below its limit. The entries that matter least go first."""
         self.uncut_events = 0
-        sizes = self.sizes()
         for number in list(
-            islice(self.displayed, self._excess(sizes["displayed"], limits.displayed))
+            islice(self.displayed, self._excess(len(self.displayed), limits.displayed))
         ):
             book, key, shares = self.displayed.pop(number)
             book.change(self.event_seq, self.time_ns, key, -shares)
@@ -162,9 +162,9 @@ class Memory:
             islice(self.orders.values(), self._excess(len(self.orders), limits.orders))
         ):
             self.drop_order(order)
-        if sizes["activities"] > limits.activities or sizes["past_orders"] > limits.past_orders:
-            self._cut_activities(limits)
-        if excess := self._excess(sizes["positions"], limits.positions):
+        self._cut_activities(limits)
+        positions = sum(len(each.positions) for each in self.instruments.values())
+        if excess := self._excess(positions, limits.positions):
             self._cut_positions(excess)
         self._cut_table(self.pairs, limits.pairs, _rank_of_pair)
         self._cut_table(self.purses, limits.purses, lambda purse: purse.last_ns)
@@ -212,19 +212,22 @@ class Memory:
             limit -= book.entries
 
     def _cut_activities(self, limits: Limits) -> None:
-        by_age = sorted(self.activities(), key=lambda each: each.first_seq)
+        activities = list(self.activities())
+        if len(activities) <= limits.activities and _past_orders(activities) <= limits.past_orders:
+            return
+        by_age = sorted(activities, key=attrgetter("first_seq"))
         excess = self._excess(len(by_age), limits.activities)
         for activity in by_age[:excess]:
             for order in list(activity.resting.values()):
                 self.drop_order(order)
             activity.forget_past_orders()
             del self.instruments[activity.symbol].activities[activity.party]
-        size = sum(each.past_orders for each in by_age)
-        excess = self._excess(size, limits.past_orders)
+        del by_age[:excess]
+        excess = self._excess(_past_orders(by_age), limits.past_orders)
         for activity in by_age:
             if excess <= 0:
                 break
-            excess -= activity.past_orders
+            excess -= _past_orders([activity])
             activity.forget_past_orders()
 
     def _cut_positions(self, excess: int) -> None:
@@ -235,6 +238,11 @@ class Memory:
         )
         for _, symbol, account in by_value[:excess]:
             del self.instruments[symbol].positions[account]
+
+
+def _past_orders(activities: Iterable[Activity]) -> int:
+    """Their fills and removed orders. A cut counts them all, so no step runs in Python."""
+    return sum(map(len, chain.from_iterable(map(_PAST, activities))))
 
 
 def _rank_of_pair(pair: Pair) -> int:

@@ -84,6 +84,7 @@ _FOR_THE_FIRM: Final = ("principal", "proprietary")
 _FOR_A_CLIENT: Final = ("agency", "individual", "agent_for_member", "riskless_principal")
 _CLIENT_ID: Final = 3
 """A PartyRole(452)."""
+_LONGEST_CLIENT: Final = 64
 _OUCH: Final = ord("O")
 """The start of a memo that has its capacity in the first four bytes, and differs after them."""
 
@@ -621,7 +622,7 @@ class Monitor:
 def _attribution(memo: bytes) -> tuple[bool, bool, str]:
     """Whether an order is for the firm, whether it is for a client, and its client code or ""."""
     found = attribution_of(memo)
-    client = next((p.id[:64] for p in found.parties if p.role == _CLIENT_ID), "")
+    client = next((p.id[:_LONGEST_CLIENT] for p in found.parties if p.role == _CLIENT_ID), "")
     return found.capacity in _FOR_THE_FIRM, found.capacity in _FOR_A_CLIENT, client
 
 
@@ -680,4 +681,6 @@ if native.IS_COMPILED:
         means={int(each): _MEANS.get(each) for each in CancelReason if each not in _DEPENDS},
         replace=facts.REPLACE,
         reduction=facts.REDUCTION,
+        blank_activity=Activity("", "", 0),
+        blank_pair=Pair(0, 0, (0, 0), Washes(0)),
     )

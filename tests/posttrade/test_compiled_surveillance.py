@@ -4,15 +4,19 @@ other tests runs both ways too (surveillance_lab.py)."""
 import gc
 import sys
 from itertools import islice
+from random import Random
 
 import pytest
 from random_conduct import play, play_damaged
+from record_twins import fix_memo
+from store_lab import history_of_exits
 from support.seeds import seeds
-from surveillance_lab import BUY, IOC, SELL, Market, layer
+from surveillance_lab import BUY, FIRMS, IOC, SELL, Market, layer
 from surveillance_twins import Twins
 
 from bench.surveillance import batches_of, crowd, packed
 from replicated_exchange import native
+from replicated_exchange.oms.events import EventKind, OrderExecuted
 from replicated_exchange.posttrade.surveillance.facts import Activity
 from replicated_exchange.posttrade.surveillance.judge import Judge
 from replicated_exchange.posttrade.surveillance.memory import Limits
@@ -44,6 +48,56 @@ def test_a_crowd_loses_the_same_entries():
     limits = Limits(250, 300, 400, 150, 120, 20, 100, 40, 20, 5, 30, 10)
     twins = followed(islice(batches_of(crowd(300, 3)), 2_000), Twins(limits))
     assert twins.compiled.memory.forgotten > 1_000
+
+
+def test_any_parties_give_the_same_client_codes():
+    def with_memo(event):
+        return (*event[:16], fix_memo(chance)) if event[0] == EventKind.ORDER_ACCEPTED else event
+
+    chance = Random(1)
+    commands = (list(map(with_memo, events)) for events in islice(crowd(30, 3), 2_000))
+    assert len(set(followed(batches_of(commands), Twins()).compiled.memory.clients.values())) > 3
+
+
+def test_linked_orders_show_the_same_shares():
+    twins = followed(history_of_exits(), Twins())
+    assert twins.left < 0.2 * twins.events
+
+
+def drifting_market(seed, steps):
+    """Parties of very different sizes trade, quote on one side or on both, and cancel, while the
+    price follows trends and leaves their orders behind."""
+    chance, market = Random(seed), Market()
+    middle, trend, resting = 10_000, 1, []
+    for _ in range(steps):
+        party, side = [*FIRMS][int(6 * chance.random() ** 2)], chance.choice((BUY, SELL))
+        sign, draw = (1 if side == BUY else -1), chance.random()
+        trend = -trend if chance.random() < 0.01 else trend
+        middle += trend * chance.randrange(2)
+        if draw < 0.5:
+            behind = chance.choice((0, 1, 3, 8, 12, 20, 45, 60))
+            shares = chance.choice((10, 100, 100, 500, 3_000))
+            resting.append(market.enter(party, side, shares, (middle - sign * behind) / 100))
+        elif draw < 0.7:
+            market.enter(party, side, chance.choice((10, 100, 600)), (middle + sign * 5) / 100, IOC)
+        elif resting:
+            market.cancel(resting.pop(-1 - int(len(resting) * chance.random() ** 4)))
+        events = market.batches[-1].events
+        executions = (OrderExecuted(*e) for _, e in events if e[0] == EventKind.ORDER_EXECUTED)
+        filled = {each.cl_ord_id for each in executions if not each.leaves_qty}
+        resting = [name for name in resting if name not in filled]
+        market.wait(chance.choice((0.001, 0.01, 0.1, 1)))
+    return market
+
+
+@pytest.mark.parametrize("seed", seeds([1, 2]))
+def test_drifting_prices_give_the_same_alerts_and_cases(seed):
+    batches, twins, cases = drifting_market(seed, 2_500).batches, Twins(), set()
+    for start in range(0, len(batches), 100):  # most cases end without an alert
+        followed(batches[start : start + 100], twins)
+        cases.update(*twins.reference.memory.cases.values())
+    assert twins.reference.alerts
+    assert len(cases) > 20
 
 
 def test_sums_beyond_64_bits_and_events_that_come_twice():
@@ -110,6 +164,21 @@ def test_only_an_order_that_bettered_the_price_is_judged_as_a_bait(price, is_bai
     assert ("take_fill" in calls) == is_bait
 
 
+@pytest.mark.parametrize(
+    ("bid", "offer", "is_judged"),
+    [(99.90, 0, True), (99.40, 0, False), (99.90, 100.05, False), (99.90, 100.45, True)],
+    ids=["one-sided", "left behind by the price", "two-sided", "with a decoy"],
+)
+def test_only_near_orders_on_one_side_are_judged_as_false_orders(bid, offer, is_judged):
+    market = Market()
+    market.quote("MAKER", 99.95, 100.02)
+    market.enter("ANN", BUY, 1_000, bid)
+    if offer:
+        market.enter("ANN", SELL, 1_000, offer)
+    calls = calls_of(market, lambda: market.trade("BOB", "ANN", 100, 100.00))
+    assert ("take_fill" in calls) == is_judged
+
+
 @pytest.mark.parametrize("is_bait", [False, True])
 def test_a_party_with_a_bait_cancels_its_other_orders_in_the_core(is_bait):
     market = Market()
@@ -155,7 +224,7 @@ def test_orders_share_the_objects_of_their_price_and_size():
 def test_a_discarded_memory_is_freed_although_the_collector_does_not_see_its_orders():
     def parties():
         gc.collect()
-        return sum(type(each) is Activity for each in gc.get_objects())
+        return sys.getrefcount(Activity)  # each instance refers to its class
 
     market = Market()
     market.cancel(*layer(market)[1:])

@@ -1,12 +1,14 @@
 /* Entries, cancels and replaces in continuous trading: monitor.py is the reference. */
 #include "surveillance.h"
 
-/* monitor._OUCH: the start of a memo that has its capacity in its first bytes. */
-enum { OUCH_MEMO = 'O', OUCH_CAPACITY_SIZE = 4 };
+#include "records/attribution.h"
+
+/* monitor._CLIENT_ID and monitor._LONGEST_CLIENT */
+enum { CLIENT_ID = 3, LONGEST_CLIENT = 64 };
 
 /* The fields of oms.terms.Terms. */
 enum { STOP_PRICE, TRAIL_AMOUNT, DISPLAY_QTY, MIN_QTY = 4, INSTRUCTIONS, PEG, PEG_OFFSET };
-enum { TERMS_FIELDS = 11 };
+enum { TERMS_FIELDS = 11, LINK_FIELDS = 5 };
 
 /* The memo of an entry or a replace, and monitor._displayed of its terms. */
 typedef struct {
@@ -14,24 +16,34 @@ typedef struct {
     int64_t shown;
 } Ending;
 
-/* False for a linked order, and for fields that Python may refuse. */
+/* Read an oms.linked_orders.Link, and return its `is_held`. */
+static bool read_is_held(Reader *reader)
+{
+    if (read_array(reader) != LINK_FIELDS)
+        return fail(reader);
+    skip_values(reader, LINK_FIELDS - 1);
+    return read_unsigned(reader) != 0;
+}
+
+/* False for fields that Python may refuse. */
 static bool read_ending(OrderEvent *event, size_t fields, Ending *ending)
 {
     Reader *reader = &event->rest;
     uint64_t terms[TERMS_FIELDS] = {0};
     ending->memo = fields > 0 ? read_bin(reader) : NO_TEXT;
     size_t count = fields > 1 && !read_nil(reader) ? read_array(reader) : 0;
-    if (fields > 2 || count > TERMS_FIELDS)
+    if (fields > 3 || count > TERMS_FIELDS)
         return false;
     for (size_t i = 0; i < count; i++) {
         bool is_below = i == PEG_OFFSET && reader->at < reader->end && starts_negative(*reader->at);
         terms[i] = is_below ? read_negative(reader) : read_unsigned(reader);
     }
+    bool is_held = fields > 2 && read_is_held(reader) && count > 0;
     uint64_t leaves = (uint64_t)event->leaves_qty;
     bool is_unseen = terms[INSTRUCTIONS] & (HIDDEN | ALL_OR_NONE | MIDPOINT_BOOK) ||
                      terms[MIN_QTY] || terms[PEG] || terms[STOP_PRICE] || terms[TRAIL_AMOUNT];
     uint64_t most = terms[DISPLAY_QTY] ? terms[DISPLAY_QTY] : leaves;
-    ending->shown = is_unseen ? 0 : (int64_t)Py_MIN(leaves, most);
+    ending->shown = is_unseen || is_held ? 0 : (int64_t)Py_MIN(leaves, most);
     return !reader->failed;
 }
 
@@ -54,12 +66,12 @@ PyObject *activity_of(Watch *watch, const OrderEvent *event, PyObject *client)
     PyObject *activities = AT(event->instrument, Instrument, activities);
     PyObject *activity = find(activities, party);
     if (activity == NULL) {
-        PyObject *symbol = AT(event->instrument, Instrument, symbol);
-        if ((activity =
-                 CALL((PyObject *)learned.Activity, "OOO", party, symbol, MEMORY(event_seq)))) {
-            changed(PyDict_SetItem(activities, party, activity));
-            Py_DECREF(activity);
-        }
+        activity = new_like(learned.blank_activity);
+        PUT(activity, Activity, party, party);
+        PUT(activity, Activity, symbol, AT(event->instrument, Instrument, symbol));
+        PUT(activity, Activity, since_seq, MEMORY(event_seq));
+        changed(PyDict_SetItem(activities, party, activity));
+        Py_DECREF(activity);
     }
     Py_DECREF(party);
     return activity;
@@ -200,6 +212,8 @@ static void pull(Watch *watch, PyObject *order, int64_t left, PyObject *means)
 /* Whether the firm of the order has traded the instrument for itself. */
 static bool has_desk(Watch *watch, const OrderEvent *event)
 {
+    if (!has_items(MEMORY(desks)))
+        return false;
     PyObject *firm = find_or_same(MEMORY(firms), event->account);
     PyObject *key = allocated(PyTuple_Pack(2, firm, AT(event->instrument, Instrument, symbol)));
     bool is_found = find(MEMORY(desks), key) != NULL;
@@ -221,6 +235,17 @@ static bool enter(Watch *watch, const OrderEvent *event, int64_t shown, bool is_
     return true;
 }
 
+/* The client code among the parties that the core has read; NULL if there is none. */
+static PyObject *new_client(const Attribution *attribution)
+{
+    for (size_t i = 0; i < attribution->party_count; i++) {
+        Text id = attribution->parties[i].id;
+        if (attribution->parties[i].role == CLIENT_ID)
+            return allocated(new_str((Text){id.at, Py_MIN(id.size, (size_t)LONGEST_CLIENT)}));
+    }
+    return NULL;
+}
+
 /* Monitor._accepted. Python gets the orders for auctions, and those that a desk may run ahead of.
  */
 bool take_accepted(Watch *watch, OrderEvent *event)
@@ -230,18 +255,21 @@ bool take_accepted(Watch *watch, OrderEvent *event)
     if (!FLAG(event->instrument, Instrument, is_trading) || !(may_rest(event) || is_immediate) ||
         !read_ending(event, event->more, &ending))
         return false;
-    Text memo = ending.memo;
-    if (memo.size == 0)
+    if (ending.memo.size == 0)
         return enter(watch, event, ending.shown, false, NULL);
-    size_t size = memo.at[0] == OUCH_MEMO ? Py_MIN(memo.size, OUCH_CAPACITY_SIZE) : memo.size;
-    PyObject *stated = CALL(learned.attribution, "y#", memo.at, (Py_ssize_t)size);
+    Attribution attribution;
+    read_attribution(ending.memo, &attribution);
+    Text rest = attribution.rest;
+    PyObject *stated = CALL(learned.attribution, "y#", rest.at, (Py_ssize_t)rest.size);
     if (stated == NULL)
         return false;
-    PyObject *client = PyTuple_GET_ITEM(stated, 2);
+    PyObject *client = new_client(&attribution);
+    client = client ? client : Py_NewRef(PyTuple_GET_ITEM(stated, 2));
     bool is_own = is_true(PyTuple_GET_ITEM(stated, 0));
     bool is_taken =
         !(is_true(PyTuple_GET_ITEM(stated, 1)) && has_desk(watch, event)) &&
         enter(watch, event, ending.shown, is_own, PyUnicode_GET_LENGTH(client) ? client : NULL);
+    Py_DECREF(client);
     Py_DECREF(stated);
     return is_taken;
 }

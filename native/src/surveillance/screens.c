@@ -3,8 +3,8 @@
  * rules in Python find anything. */
 #include "surveillance.h"
 
-/* false_orders.ORDERS_MAX and arranged._WHOLE_PERCENT */
-enum { ORDERS_MAX = 64, WHOLE_PERCENT = 90 };
+/* ORDERS_MAX, _CLOSE_FRACTION and _DECOY_DISTANCE of false_orders, and arranged._WHOLE_PERCENT */
+enum { ORDERS_MAX = 64, CLOSE_FRACTION = 5, DECOY_DISTANCE = 3, WHOLE_PERCENT = 90 };
 
 /* The time of an order's latest removal, which Activity.pulled always has. */
 static wide pulled_ns_of(Watch *watch, PyObject *order)
@@ -12,117 +12,247 @@ static wide pulled_ns_of(Watch *watch, PyObject *order)
     return VALUE(PyTuple_GET_ITEM(AT(order, Placed, pull), 1));
 }
 
-/* Some orders of a party: their sizes, whether `joiner` may have joined one of them, and whether
- * such a one has bettered the best price. `joiner` may be NULL. */
+/* A party's execution with a quantity above 0, and its newest resting orders as far as a screen
+ * has needed them. Each one is a cache miss, and most screens end after a few. */
 typedef struct {
-    PyObject *joiner;
-    wide size;
-    bool is_joined, has_bait;
-} Offered;
+    PyObject *instrument, *activity, *fill;
+    wide quantity, price, time_ns;
+    PyObject *unread; /* an iterator, which the owner releases */
+    size_t count;
+    PyObject *newest[ORDERS_MAX];
+} Scene;
 
-/* With false_orders._has_joined. */
-static void offer(Watch *watch, Offered *offered, PyObject *order)
+/* Some orders of a party, borrowed. */
+typedef struct {
+    size_t count;
+    PyObject *orders[ORDERS_MAX + PULLED_KEPT];
+} Orders;
+
+#define FOR_EACH(order, some)                                                                      \
+    for (PyObject *const *at = (some)->orders, *order;                                             \
+         at < (some)->orders + (some)->count && (order = *at); at++)
+
+/* False for a fill that only a damaged event makes. */
+static bool open_scene(Watch *watch, Scene *scene, PyObject *instrument, PyObject *activity,
+                       PyObject *fill)
 {
-    PyObject *joiner = offered->joiner;
-    offered->size += GET(order, Placed, size);
-    if (joiner == NULL || GET(order, Placed, executed))
-        return;
-    wide above = GET(joiner, Placed, price) - GET(order, Placed, price);
-    if ((FLAG(order, Placed, is_buy) ? above >= 0 : above <= 0) &&
-        GET(order, Placed, event_seq) < GET(joiner, Placed, event_seq)) {
-        offered->is_joined = true;
-        offered->has_bait |= FLAG(order, Placed, improves);
+    scene->instrument = instrument;
+    scene->activity = activity;
+    scene->fill = fill;
+    scene->unread = NULL;
+    scene->count = 0;
+    scene->time_ns = GET(fill, Fill, time_ns);
+    scene->quantity = GET(fill, Fill, quantity);
+    if (scene->quantity <= 0)
+        return false;
+    scene->price = floor_divide(GET(fill, Fill, value), (int64_t)scene->quantity);
+    return scene->price >= 0 && scene->price <= UINT32_MAX;
+}
+
+/* The resting order that has `place` newer ones, or NULL. `place` counts up from 0. */
+static PyObject *newest_at(Scene *scene, size_t place)
+{
+    if (place < scene->count)
+        return scene->newest[place];
+    PyObject *resting = AT(scene->activity, Activity, resting);
+    if (place == ORDERS_MAX || place == (size_t)PyDict_GET_SIZE(resting))
+        return NULL;
+    if (scene->unread == NULL) {
+        PyObject *orders = allocated(PyObject_CallMethodNoArgs(resting, learned.values));
+        scene->unread = allocated(PyObject_CallOneArg((PyObject *)&PyReversed_Type, orders));
+        Py_DECREF(orders);
+    }
+    PyObject *order = scene->newest[scene->count++] = allocated(PyIter_Next(scene->unread));
+    Py_DECREF(order);
+    return order;
+}
+
+/* Add false_orders._resting, but stop when the sizes of the added orders exceed `most`. */
+static void add_resting(Watch *watch, Scene *scene, bool is_buy, wide most, Orders *some)
+{
+    PyObject *order;
+    for (size_t i = 0; most >= 0 && (order = newest_at(scene, i)); i++) {
+        if (FLAG(order, Placed, is_buy) == is_buy && GET(order, Placed, shown)) {
+            some->orders[some->count++] = order;
+            most -= GET(order, Placed, size);
+        }
     }
 }
 
-/* false_orders._just_pulled, for the last `age_ms` before a fill. */
-static Offered just_pulled(Watch *watch, PyObject *activity, bool is_buy, PyObject *fill,
-                           wide age_ms, PyObject *joiner)
+/* false_orders._just_pulled, for the last `age_ms` before the fill. */
+static void find_pulled(Watch *watch, const Scene *scene, bool is_buy, wide age_ms, Orders *some)
 {
-    PyObject *pulled = AT(activity, Activity, pulled);
-    Offered offered = {.joiner = joiner};
-    wide since_ns = GET(fill, Fill, time_ns) - age_ms * MILLISECOND_NS;
-    for (Py_ssize_t i = PyList_GET_SIZE(pulled) - 1; i >= 0; i--) {
+    PyObject *pulled = AT(scene->activity, Activity, pulled);
+    some->count = 0;
+    for (Py_ssize_t i = PyList_GET_SIZE(pulled) - 1; i >= 0 && some->count < PULLED_KEPT; i--) {
         PyObject *order = PyList_GET_ITEM(pulled, i);
-        if (pulled_ns_of(watch, order) < since_ns)
+        if (pulled_ns_of(watch, order) < scene->time_ns - age_ms * MILLISECOND_NS)
             break;
         if (FLAG(order, Placed, is_buy) == is_buy)
-            offer(watch, &offered, order);
+            some->orders[some->count++] = order;
     }
-    return offered;
 }
 
-/* false_orders._resting */
-static Offered resting(Watch *watch, PyObject *activity, bool is_buy, PyObject *joiner)
+static wide size_of(Watch *watch, const Orders *some)
 {
-    Offered offered = {.joiner = joiner};
-    if (VALUE(*of_side(AT(activity, Activity, shown), is_buy)) == 0)
-        return offered;
-    PyObject *orders =
-        allocated(PyObject_CallMethodNoArgs(AT(activity, Activity, resting), learned.values));
-    PyObject *newest = allocated(PyObject_CallOneArg((PyObject *)&PyReversed_Type, orders)), *order;
-    for (int i = 0; i < ORDERS_MAX && (order = PyIter_Next(newest)); i++) {
-        if (FLAG(order, Placed, is_buy) == is_buy && GET(order, Placed, shown))
-            offer(watch, &offered, order);
-        Py_DECREF(order);
-    }
-    Py_DECREF(newest);
-    Py_DECREF(orders);
-    return offered;
+    wide size = 0;
+    FOR_EACH (order, some)
+        size += GET(order, Placed, size);
+    return size;
+}
+
+static wide distance_of(Watch *watch, const Scene *scene, PyObject *order)
+{
+    wide above = GET(order, Placed, price) - scene->price;
+    return Py_ABS(above);
+}
+
+/* The condition of false_orders._near. */
+static bool is_near(Watch *watch, const Scene *scene, PyObject *order, wide reach)
+{
+    return FLAG(order, Placed, improves) || distance_of(watch, scene, order) <= reach;
+}
+
+static void keep_near(Watch *watch, const Scene *scene, wide reach, Orders *some)
+{
+    size_t kept = 0;
+    FOR_EACH (order, some)
+        if (is_near(watch, scene, order, reach))
+            some->orders[kept++] = order;
+    some->count = kept;
+}
+
+/* false_orders._reach, with a fraction of `near_bps`. */
+static wide reach_of(Watch *watch, const Scene *scene, int fraction)
+{
+    wide ticks = GET(scene->instrument, Instrument, tick_size) *
+                 RULE(layering, Layering, near_tick_count);
+    wide share = floor_divide(scene->price * RULE(layering, Layering, near_bps),
+                              BASIS_POINTS * fraction);
+    return Py_MAX(share, ticks);
+}
+
+/* Whether the party's orders within reach on the side that trades show more than `most` shares. */
+static bool quotes_more(Watch *watch, Scene *scene, wide reach, wide most)
+{
+    bool is_buy = FLAG(scene->fill, Fill, is_buy);
+    PyObject *order;
+    for (size_t i = 0; most >= 0 && (order = newest_at(scene, i)); i++)
+        if (FLAG(order, Placed, is_buy) == is_buy && is_near(watch, scene, order, reach))
+            most -= GET(order, Placed, shown);
+    return most < 0;
 }
 
 /* false_orders._is_routine. Any smaller size is routine too. */
-static bool is_routine(Watch *watch, wide size, PyObject *instrument, PyObject *activity,
-                       PyObject *fill)
+static bool is_routine(Watch *watch, const Scene *scene, wide size)
 {
-    wide day_ns = Py_MAX(GET(fill, Fill, time_ns) - GET(instrument, Instrument, day_start_ns),
+    wide day_ns = Py_MAX(scene->time_ns - GET(scene->instrument, Instrument, day_start_ns),
                          RULE(layering, Layering, window_s) * SECOND_NS);
-    wide canceled = VALUE(*of_side(AT(activity, Activity, canceled), FLAG(fill, Fill, is_buy)));
+    PyObject *canceled = AT(scene->activity, Activity, canceled);
+    wide shares = VALUE(*of_side(canceled, FLAG(scene->fill, Fill, is_buy)));
     return size == (int64_t)size &&
-           size * day_ns < canceled * RULE(layering, Layering, routine_s) * SECOND_NS;
+           size * day_ns < shares * RULE(layering, Layering, routine_s) * SECOND_NS;
 }
 
-/* false_orders.cases_of */
-static bool may_open_case(Watch *watch, PyObject *instrument, PyObject *activity, PyObject *fill)
+/* Whether so many loud shares can outweigh the fill and the party's orders within reach. */
+static bool may_be_one_sided(Watch *watch, Scene *scene, wide loud, wide reach)
 {
-    bool is_buy = !FLAG(fill, Fill, is_buy);
-    wide most = VALUE(*of_side(AT(activity, Activity, shown), is_buy));
-    if (FLAG(fill, Fill, is_taker))
-        most +=
-            just_pulled(watch, activity, is_buy, fill, RULE(layering, Layering, before_ms), NULL)
-                .size;
-    return most >= RULE(layering, Layering, imbalance) * GET(fill, Fill, quantity) &&
-           !is_routine(watch, most, instrument, activity, fill);
+    wide imbalance = RULE(layering, Layering, imbalance);
+    if (loud < imbalance * scene->quantity || is_routine(watch, scene, loud))
+        return false;
+    return imbalance <= 0 ||
+           !quotes_more(watch, scene, reach, loud / imbalance - scene->quantity);
 }
 
-/* Judge.note_bait, with false_orders.bait_of and flip_of. */
-static bool may_be_bait(Watch *watch, PyObject *instrument, PyObject *activity, PyObject *fill,
-                        PyObject *joiner)
+/* false_orders.cases_of, with _offsetting and the first condition of _case_of. */
+static bool may_open_case(Watch *watch, Scene *scene)
 {
-    PyObject *baits = find(MEMORY(baits), activity);
-    if (baits && last_of(baits) && AT(last_of(baits), Bait, fill) == fill)
-        return true;
+    bool is_buy = !FLAG(scene->fill, Fill, is_buy);
+    Orders near;
+    near.count = 0;
+    if (FLAG(scene->fill, Fill, is_taker))
+        find_pulled(watch, scene, is_buy, RULE(layering, Layering, before_ms), &near);
+    wide shown = VALUE(*of_side(AT(scene->activity, Activity, shown), is_buy));
+    wide close = reach_of(watch, scene, CLOSE_FRACTION), reach = reach_of(watch, scene, 1);
+    if (!may_be_one_sided(watch, scene, shown + size_of(watch, &near), close))
+        return false;
+    add_resting(watch, scene, is_buy, INT64_MAX, &near);
+    keep_near(watch, scene, reach, &near);
+    wide oldest_s = Py_MAX(RULE(layering, Layering, window_s), RULE(layering, Layering, slow_s));
+    wide size = 0, distance = 0, loud = 0;
+    FOR_EACH (order, &near) {
+        wide shares = GET(order, Placed, size);
+        if (shares < 0 || shares > UINT32_MAX)
+            return true;
+        size += shares;
+        distance += shares * distance_of(watch, scene, order);
+        loud += GET(order, Placed, time_ns) >= scene->time_ns - oldest_s * SECOND_NS ? shares : 0;
+    }
+    if (size)
+        reach = Py_MIN(reach, Py_MAX(close, DECOY_DISTANCE * distance / size));
+    return may_be_one_sided(watch, scene, loud, reach);
+}
+
+/* Whether false_orders._has_joined may hold for one of the orders. */
+static bool may_have_joined(Watch *watch, PyObject *joiner, const Orders *some, bool must_improve)
+{
+    FOR_EACH (order, some) {
+        wide above = GET(joiner, Placed, price) - GET(order, Placed, price);
+        if ((!must_improve || FLAG(order, Placed, improves)) && !GET(order, Placed, executed) &&
+            (FLAG(order, Placed, is_buy) ? above >= 0 : above <= 0) &&
+            GET(order, Placed, event_seq) < GET(joiner, Placed, event_seq))
+            return true;
+    }
+    return false;
+}
+
+/* false_orders.bait_of */
+static bool may_be_small_bait(Watch *watch, Scene *scene, PyObject *joiner)
+{
     bool is_buy = FLAG(joiner, Placed, is_buy);
-    Offered shown = resting(watch, activity, is_buy, joiner);
-    Offered gone =
-        just_pulled(watch, activity, is_buy, fill, RULE(spoofing, Spoofing, bait_ms), joiner);
-    wide least = RULE(spoofing, Spoofing, bait_multiple) * (shown.size + gone.size);
-    if ((shown.has_bait || gone.has_bait) && GET(fill, Fill, quantity) >= least)
+    wide multiple = RULE(spoofing, Spoofing, bait_multiple);
+    if (multiple <= 0)
         return true;
-    gone = just_pulled(watch, activity, is_buy, fill, RULE(layering, Layering, before_ms), joiner);
-    return gone.is_joined && !is_routine(watch, gone.size + shown.size, instrument, activity, fill);
+    Orders offered;
+    find_pulled(watch, scene, is_buy, RULE(spoofing, Spoofing, bait_ms), &offered);
+    wide most = scene->quantity / multiple;
+    if (VALUE(*of_side(AT(scene->activity, Activity, shown), is_buy)))
+        add_resting(watch, scene, is_buy, most - size_of(watch, &offered), &offered);
+    return size_of(watch, &offered) <= most && may_have_joined(watch, joiner, &offered, true);
+}
+
+/* false_orders.flip_of */
+static bool may_be_flip(Watch *watch, Scene *scene, PyObject *joiner)
+{
+    bool is_buy = FLAG(joiner, Placed, is_buy);
+    Orders offered;
+    find_pulled(watch, scene, is_buy, RULE(layering, Layering, before_ms), &offered);
+    if (!may_have_joined(watch, joiner, &offered, false))
+        return false;
+    add_resting(watch, scene, is_buy, INT64_MAX, &offered);
+    keep_near(watch, scene, reach_of(watch, scene, 1), &offered);
+    wide size = size_of(watch, &offered);
+    return size < RULE(layering, Layering, imbalance) * scene->quantity &&
+           !is_routine(watch, scene, size);
+}
+
+/* Judge.note_bait */
+static bool may_be_bait(Watch *watch, Scene *scene, PyObject *joiner)
+{
+    PyObject *baits = find(MEMORY(baits), scene->activity);
+    if (baits && last_of(baits) && AT(last_of(baits), Bait, fill) == scene->fill)
+        return true;
+    return may_be_small_bait(watch, scene, joiner) || may_be_flip(watch, scene, joiner);
 }
 
 /* ramping.finding_of: whether an earlier fill can be the start of a ramp. */
-static bool may_end_ramp(Watch *watch, PyObject *fills, PyObject *fill)
+static bool may_end_ramp(Watch *watch, const Scene *scene)
 {
-    wide quantity = GET(fill, Fill, quantity);
+    PyObject *fills = AT(scene->activity, Activity, fills);
     if (PyList_GET_SIZE(fills) <= RULE(ramping, Ramping, orders))
         return false;
-    if (quantity <= 0)
-        return true;
-    bool is_buy = FLAG(fill, Fill, is_buy);
-    wide sign = is_buy ? -1 : 1, price = floor_divide(GET(fill, Fill, value), (int64_t)quantity);
+    bool is_buy = FLAG(scene->fill, Fill, is_buy);
+    wide sign = is_buy ? -1 : 1, price = scene->price;
     wide move = floor_divide(price * RULE(ramping, Ramping, move_bps), 2 * BASIS_POINTS);
     wide surplus = 0, share = RULE(ramping, Ramping, unloaded_percent);
     for (Py_ssize_t i = PyList_GET_SIZE(fills) - 1; i >= 0; i--) {
@@ -175,10 +305,14 @@ bool fill_may_matter(Watch *watch, PyObject *instrument, PyObject *activity, PyO
     PyObject *fills = AT(activity, Activity, fills);
     bool takes_another =
         FLAG(fill, Fill, is_taker) && against && AT(against, Placed, activity) != activity;
-    return FLAG(fill, Fill, is_own) || find(MEMORY(feints), activity) ||
-           may_open_case(watch, instrument, activity, fill) ||
-           (takes_another && may_be_bait(watch, instrument, activity, fill, against)) ||
-           may_end_ramp(watch, fills, fill) || may_end_ride(watch, fills, fill, shares);
+    Scene scene;
+    bool may_matter = !open_scene(watch, &scene, instrument, activity, fill) ||
+                      FLAG(fill, Fill, is_own) || find(MEMORY(feints), activity) ||
+                      may_open_case(watch, &scene) ||
+                      (takes_another && may_be_bait(watch, &scene, against)) ||
+                      may_end_ramp(watch, &scene) || may_end_ride(watch, fills, fill, shares);
+    Py_XDECREF(scene.unread);
+    return may_matter;
 }
 
 /* Judge.take_layer, for a party with fills. */
@@ -189,8 +323,13 @@ bool layer_may_matter(Watch *watch, PyObject *instrument, PyObject *activity)
     wide longest_ns = RULE(layering, Layering, cancel_ms) * MILLISECOND_NS;
     if (pulled && VALUE(PyTuple_GET_ITEM(AT(pulled, Placed, pull), 0)) > GET(fill, Fill, event_seq))
         return false;
-    return watch->time_ns - GET(fill, Fill, time_ns) <= longest_ns &&
-           may_open_case(watch, instrument, activity, fill);
+    if (watch->time_ns - GET(fill, Fill, time_ns) > longest_ns)
+        return false;
+    Scene scene;
+    bool may_matter =
+        !open_scene(watch, &scene, instrument, activity, fill) || may_open_case(watch, &scene);
+    Py_XDECREF(scene.unread);
+    return may_matter;
 }
 
 /* Judge.take_pull. A party keeps its baits for days. */

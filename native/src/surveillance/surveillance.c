@@ -8,13 +8,14 @@ Learned learned;
 PyObject *learn_surveillance(PyObject *Py_UNUSED(module), PyObject *args, PyObject *keywords)
 {
     static char *names[] = {"classes", "attribution", "take_trade", "judge_pair", "take_match",
-                            "means",   "replace",     "reduction",  NULL};
+                            "means",   "replace",     "reduction",  "blank_activity", "blank_pair",
+                            NULL};
     PyObject *classes;
     Learned found;
-    if (!PyArg_ParseTupleAndKeywords(args, keywords, "O!OOOOO!UU", names, &PyDict_Type, &classes,
+    if (!PyArg_ParseTupleAndKeywords(args, keywords, "O!OOOOO!UUOO", names, &PyDict_Type, &classes,
                                      &found.attribution, &found.take_trade, &found.judge_pair,
                                      &found.take_match, &PyDict_Type, &found.means, &found.replace,
-                                     &found.reduction))
+                                     &found.reduction, &found.blank_activity, &found.blank_pair))
         return NULL;
 #define X(Class, name) &&offset_of_slot(classes, #Class, #name, &found.Class##_##name)
     bool ok = true WATCH_SLOTS(X);
@@ -28,7 +29,8 @@ PyObject *learn_surveillance(PyObject *Py_UNUSED(module), PyObject *args, PyObje
     WATCH_CLASSES(X)
 #undef X
     PyObject *kept[] = {found.attribution, found.take_trade, found.judge_pair, found.take_match,
-                        found.means,       found.replace,    found.reduction};
+                        found.means,       found.replace,    found.reduction,  found.blank_activity,
+                        found.blank_pair};
     for (size_t i = 0; i < Py_ARRAY_LENGTH(kept); i++)
         Py_INCREF(kept[i]);
     found.no_clients = allocated(Py_BuildValue("ss", "", ""));
@@ -72,6 +74,22 @@ void keep_latest(PyObject *list, PyObject *item, Py_ssize_t most)
     memmove(items, items + 1, (size_t)(most - 1) * sizeof *items);
     items[most - 1] = Py_NewRef(item);
     Py_DECREF(oldest);
+}
+
+PyObject *new_like(PyObject *blank)
+{
+    PyTypeObject *class = Py_TYPE(blank);
+    PyObject *object = untracked(class->tp_alloc(class, 0));
+    PyObject **from = (PyObject **)(blank + 1), **slots = (PyObject **)(object + 1);
+    for (size_t i = 0; i < ((size_t)class->tp_basicsize - sizeof *blank) / sizeof *slots; i++) {
+        if (PyList_CheckExact(from[i]))
+            slots[i] = untracked(PyList_GetSlice(from[i], 0, PY_SSIZE_T_MAX));
+        else if (PyDict_CheckExact(from[i]))
+            slots[i] = allocated(PyDict_Copy(from[i]));
+        else
+            slots[i] = Py_NewRef(from[i]);
+    }
+    return object;
 }
 
 PyObject *int_of_amount(wide amount)

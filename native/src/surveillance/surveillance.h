@@ -36,12 +36,13 @@
     X(Instrument, continuous_volume) X(Instrument, day_start_ns) X(Instrument, is_trading)         \
     X(Instrument, last_change) X(Instrument, last_price) X(Instrument, messages)                   \
     X(Instrument, positions) X(Instrument, sizes) X(Instrument, symbol) X(Instrument, traded_ns)   \
-    X(Instrument, volume)                                                                          \
+    X(Instrument, volume) X(Instrument, tick_size)                                                 \
     X(Book, journal) X(Book, keys) X(Book, shares)                                                 \
     X(Activity, canceled) X(Activity, executions) X(Activity, fills) X(Activity, first_seq)        \
     X(Activity, fleeting) X(Activity, made) X(Activity, messages) X(Activity, party)               \
     X(Activity, pulled) X(Activity, removed) X(Activity, resting) X(Activity, second)              \
-    X(Activity, shown) X(Activity, since_seq) X(Activity, taken) X(Activity, traded)               \
+    X(Activity, shown) X(Activity, since_seq) X(Activity, symbol) X(Activity, taken)               \
+    X(Activity, traded)                                                                            \
     X(Placed, account) X(Placed, activity) X(Placed, event_seq) X(Placed, executed)                \
     X(Placed, improves) X(Placed, is_buy) X(Placed, is_own) X(Placed, order_id) X(Placed, price)   \
     X(Placed, pull) X(Placed, pulled) X(Placed, shown) X(Placed, size) X(Placed, time_ns)          \
@@ -50,7 +51,7 @@
     X(Fill, value) X(Fill, volume_before)                                                          \
     X(Pair, reported_turns) X(Pair, shares) X(Pair, since_ns) X(Pair, since_seq) X(Pair, takers)   \
     X(Pair, today) X(Pair, traded_before) X(Pair, trades) X(Pair, turns) X(Pair, unreturned)       \
-    X(Pair, values)                                                                                \
+    X(Pair, values) X(Pair, volume_before)                                                         \
     X(Washes, bought) X(Washes, count) X(Washes, day_start_ns) X(Washes, is_reported)              \
     X(Washes, shares) X(Washes, trades) X(Washes, washed) X(Washes, washed_shares)                 \
     X(Washes, washed_value)                                                                        \
@@ -63,6 +64,7 @@
     X(Parameters, quote_stuffing) X(Parameters, ramping) X(Parameters, spoofing)                   \
     X(Parameters, wash_trades)                                                                     \
     X(Layering, before_ms) X(Layering, cancel_ms) X(Layering, imbalance) X(Layering, routine_s)    \
+    X(Layering, near_bps) X(Layering, near_tick_count) X(Layering, slow_s)                         \
     X(Layering, window_s) X(Spoofing, bait_ms) X(Spoofing, bait_multiple)                          \
     X(WashTrades, matched_percent) X(WashTrades, return_bps) X(WashTrades, return_s)               \
     X(WashTrades, usual_percent) X(WashTrades, volume_percent) X(FrontRunning, gain_bps)           \
@@ -82,6 +84,7 @@ typedef struct {
 #undef X
     PyObject *attribution, *take_trade, *judge_pair, *take_match;
     PyObject *means, *replace, *reduction;
+    PyObject *blank_activity, *blank_pair;
     PyObject *no_clients, *frombytes;            /* ("", ""), and array.frombytes */
     PyObject *entry;                             /* a bytearray for the argument of `frombytes` */
     PyObject *memory, *rules, *parties, *values; /* these names of attributes */
@@ -195,6 +198,9 @@ static inline PyObject *untracked(PyObject *object)
     PyObject_GC_UnTrack(allocated(object));
     return object;
 }
+
+/* An untracked object with the fields of `blank`, and with lists and tables of its own. */
+PyObject *new_like(PyObject *blank);
 
 /* The value of a key, borrowed, or NULL. Many tables are nearly always empty. */
 static inline PyObject *find(PyObject *dict, PyObject *key)

@@ -245,7 +245,34 @@ static bool continues(Watch *watch, PyObject *instrument, PyObject *pair, PyObje
                GET(instrument, Instrument, day_start_ns);
 }
 
-/* counterparties.take_trade. Python starts pairs, and reads the client codes of one party. */
+static PyObject *new_before(Watch *watch, PyObject *total, int64_t quantity)
+{
+    PyObject *before = Py_NewRef(total);
+    add_to(watch, &before, -quantity);
+    return before;
+}
+
+/* The pair of two parties' first trade. It is borrowed from the table. */
+static PyObject *start_pair(Watch *watch, PyObject *instrument, PyObject *key, PyObject *one,
+                            PyObject *other, int64_t quantity)
+{
+    PyObject *pair = new_like(learned.blank_pair), *today = new_like(AT(pair, Pair, today));
+    PyObject *before = untracked(PyTuple_New(2));
+    PyTuple_SET_ITEM(before, 0, new_before(watch, AT(one, Activity, traded), quantity));
+    PyTuple_SET_ITEM(before, 1, new_before(watch, AT(other, Activity, traded), quantity));
+    PUT(today, Washes, day_start_ns, AT(instrument, Instrument, day_start_ns));
+    PUT(pair, Pair, since_seq, MEMORY(event_seq));
+    PUT(pair, Pair, since_ns, MEMORY(time_ns));
+    Py_SETREF(AT(pair, Pair, traded_before), before);
+    Py_SETREF(AT(pair, Pair, today), today);
+    Py_SETREF(AT(pair, Pair, volume_before),
+              new_before(watch, AT(instrument, Instrument, continuous_volume), quantity));
+    changed(PyDict_SetItem(MEMORY(pairs), key, pair));
+    Py_DECREF(pair);
+    return pair;
+}
+
+/* counterparties.take_trade. Python renews pairs, and reads the client codes of one party. */
 static void take_trade(Watch *watch, const Execution *maker, const Execution *taker)
 {
     const Execution *buy = taker->event->is_buy ? taker : maker,
@@ -265,10 +292,12 @@ static void take_trade(Watch *watch, const Execution *maker, const Execution *ta
         fetch_pair(pair);
     bool has_clients = one == other && (find(MEMORY(clients), buy->event->order_id) ||
                                         find(MEMORY(clients), sale->event->order_id));
-    if (pair == NULL || has_clients || !continues(watch, instrument, pair, one, other)) {
+    if (has_clients || (pair && !continues(watch, instrument, pair, one, other))) {
         returned(CALL(learned.take_trade, "OOOOOO", watch->judge, instrument, trade, one, other,
                       flag_of(first_takes)));
     } else {
+        if (pair == NULL)
+            pair = start_pair(watch, instrument, key, one, other, buy->quantity);
         set_number(&AT(pair, Pair, takers), GET(pair, Pair, takers) | (first_takes ? 1 : 2));
         bool is_washed = add_trade(watch, pair, trade, one == other);
         if (pair_may_matter(watch, instrument, pair, one, other, is_washed))
