@@ -87,6 +87,21 @@ def test_the_core_makes_the_rows_of_linked_orders_and_of_rejections(in_sqlite):
     assert kinds >= {EventKind.ORDER_REJECTED, EventKind.ORDER_ACTIVATED, EventKind.ORDER_TRIGGERED}
 
 
+def test_a_rejection_follows_the_accounts_that_its_session_has_at_that_time(batches):
+    (start,) = new_orders(batches, [])
+    opening = start.events[0][1]
+    rejected = (5, "S", "n", 0, "B", *opening[5:11], 0, 0, 0, 8, 0, 9, 1, "")
+    changes = (
+        (int(EventKind.SESSIONS_DEFINED), "", (("S", "A"),)),
+        (int(EventKind.MANDATES_STARTED), "", (("S", "B"),)),
+        (int(EventKind.MANDATES_ENDED), "", (("S", "B"),)),
+    )
+    log = batches_of([[opening, rejected], *([change, rejected] for change in changes)])
+    rows = Mapper(Calendar(ZONE), Memory(), {}).changes_of(twins.packed(log)).packed_rows
+    account_at = schema.ORDERS.columns.index("account")
+    assert [row[account_at] for row in rows[schema.ORDERS]][::-1] == ["B", "A", "B", "A"]
+
+
 def test_the_history_has_the_same_messages_trades_and_quotes(batches):
     counts = twins.compare_histories(1, batches)
     assert counts["trades"] > 10 < counts["quotes"]

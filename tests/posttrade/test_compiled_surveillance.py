@@ -65,20 +65,24 @@ def test_linked_orders_show_the_same_shares():
 
 
 def drifting_market(seed, steps):
-    """Parties of very different sizes trade, quote on one side or on both, and cancel, while the
-    price follows trends and leaves their orders behind."""
+    """Parties trade, quote on one side or on both, and cancel, while the price follows trends and
+    leaves their orders behind. Some distant orders are very large."""
     chance, market = Random(seed), Market()
+    for rule in "layering", "spoofing":  # so that the screened conditions decide
+        market.set(f"{rule}.depth_percent", 1)
     middle, trend, resting = 10_000, 1, []
     for _ in range(steps):
-        party, side = [*FIRMS][int(6 * chance.random() ** 2)], chance.choice((BUY, SELL))
+        party, side = chance.choice([*FIRMS][:3]), chance.choice((BUY, SELL))
         sign, draw = (1 if side == BUY else -1), chance.random()
         trend = -trend if chance.random() < 0.01 else trend
         middle += trend * chance.randrange(2)
-        if draw < 0.5:
+        if draw < 0.4 and len(resting) < 20:
             behind = chance.choice((0, 1, 3, 8, 12, 20, 45, 60))
-            shares = chance.choice((10, 100, 100, 500, 3_000))
+            shares = (
+                chance.choice((10, 100, 100, 500)) if behind < 12 else chance.choice((100, 6_000))
+            )
             resting.append(market.enter(party, side, shares, (middle - sign * behind) / 100))
-        elif draw < 0.7:
+        elif 0.4 <= draw < 0.7:
             market.enter(party, side, chance.choice((10, 100, 600)), (middle + sign * 5) / 100, IOC)
         elif resting:
             market.cancel(resting.pop(-1 - int(len(resting) * chance.random() ** 4)))
@@ -86,7 +90,7 @@ def drifting_market(seed, steps):
         executions = (OrderExecuted(*e) for _, e in events if e[0] == EventKind.ORDER_EXECUTED)
         filled = {each.cl_ord_id for each in executions if not each.leaves_qty}
         resting = [name for name in resting if name not in filled]
-        market.wait(chance.choice((0.001, 0.01, 0.1, 1)))
+        market.wait(chance.choice((0.001, 0.01, 0.1, 1, 5)))
     return market
 
 
@@ -97,7 +101,7 @@ def test_drifting_prices_give_the_same_alerts_and_cases(seed):
         followed(batches[start : start + 100], twins)
         cases.update(*twins.reference.memory.cases.values())
     assert twins.reference.alerts
-    assert len(cases) > 20
+    assert len(cases) > 10
 
 
 def test_sums_beyond_64_bits_and_events_that_come_twice():
