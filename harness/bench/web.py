@@ -86,6 +86,8 @@ class WebLoad(NamedTuple):
     idle: int = 0
     flow: str = "pairs"
     """One of FLOWS."""
+    window: int = 0
+    """If not 0, so many requests are in flight, and `rate` has no effect."""
 
 
 @dataclass
@@ -117,7 +119,8 @@ async def run_web(load: WebLoad) -> Facts:
         keys = [(await add_user(exchange, f"bench-{name}", name)).key for name in ACCOUNTS]
         names = (f"idle-{first}" for first in range(0, load.idle, _IDLE_PER_KEY))
         watching = [(await add_user(exchange, name, _IDLE_ACCOUNT)).key for name in names]
-        say(f"ready: {load.rate} orders/s for {load.seconds:g} s, {load.readers} readers")
+        pace = f"{load.window} requests in flight" if load.window else f"{load.rate} orders/s"
+        say(f"ready: {pace} for {load.seconds:g} s, {load.readers} readers")
         counts = await count_commands(exchange)
         leader_id = await exchange.leader()
         try:
@@ -181,7 +184,8 @@ def _measure(
     problems += [f"{heard.unseen} changes have not reached a reader"] if heard.unseen else []
     facts = {
         "flow": load.flow,
-        "rate": load.rate,
+        "rate": None if load.window else load.rate,
+        "window": load.window or None,
         "entry": "stream" if load.stream else "rest",
         "orders_per_s": round(count / result.took_s),
         "latency_ms": {
@@ -221,7 +225,7 @@ async def _send_orders(
         _, socket = await loop.create_connection(partial(_Socket, orders, address, key), *address)
         await socket.ready
         orders.sockets.append(socket)
-    for _ in range(0 if load.stream else load.connections):
+    for _ in range(0 if load.stream else max(load.connections, load.window)):
         _, client = await loop.create_connection(lambda: _Client(orders), *address)
         orders.free.append(client)
     await orders.send_for(load.warm_up_s)
@@ -237,6 +241,7 @@ class _Orders:
 
     def __init__(self, address: Address, keys: list[NewKey], load: WebLoad) -> None:
         self._rate, self._has_ids = load.rate, load.request_ids or load.flow == "market"
+        self._window = load.window
         self._flow = FLOWS[load.flow]()
         self._headers = [
             f"Host: {address}\r\n{KEY_HEADER}: {key.key_id}\r\n{SECRET_HEADER}: {key.secret}\r\n"
@@ -257,19 +262,9 @@ class _Orders:
         self._result = result = Result(wrong=self._wrong)
         earlier = len(self._accepted)
         self._complete = asyncio.Event()
+        self._complete.set()
         begun_ns = time.perf_counter_ns()
-        count = int(self._rate * seconds)
-        interval_ns = 1e9 / self._rate
-        while result.sent < count:
-            self._complete.clear()
-            due = min(count, int((time.perf_counter_ns() - begun_ns) / interval_ns) + 1)
-            while result.sent < due:
-                self._due_ns[self._count] = begun_ns + int(result.sent * interval_ns)
-                self._add(self._count)
-                self._count += 1
-                result.sent += 1
-            self.send()
-            await asyncio.sleep(_STEP_S)
+        await (self._fill_window if self._window else self._keep_rate)(begun_ns, seconds)
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(_LATE_S):
                 await self._complete.wait()
@@ -281,6 +276,27 @@ class _Orders:
             times_ns = result.entered_ns.setdefault(symbol.decode(), [])
             times_ns.append(parse_time(entered.decode()) or 0)
         return result
+
+    async def _keep_rate(self, begun_ns: int, seconds: float) -> None:
+        count, interval_ns = int(self._rate * seconds), 1e9 / self._rate
+        while (sent := self._result.sent) < count:
+            due = min(count, int((time.perf_counter_ns() - begun_ns) / interval_ns) + 1)
+            await self._step([begun_ns + int(each * interval_ns) for each in range(sent, due)])
+
+    async def _fill_window(self, begun_ns: int, seconds: float) -> None:
+        while (now_ns := time.perf_counter_ns()) < begun_ns + seconds * 1e9:
+            await self._step([now_ns] * (self._window - len(self._due_ns)))
+
+    async def _step(self, times_ns: list[int]) -> None:
+        """Send requests that were due at these times."""
+        for due_ns in times_ns:
+            self._complete.clear()
+            self._due_ns[self._count] = due_ns
+            self._add(self._count)
+            self._count += 1
+            self._result.sent += 1
+        self.send()
+        await asyncio.sleep(_STEP_S)
 
     def _add(self, number: int) -> None:
         for earlier in self._flow.needs(number):

@@ -767,6 +767,7 @@ def stalls(only: tuple[str, ...], as_json: bool, **options: Any) -> int:
 @_number("--rate", 2_000, 1, 100_000)
 @_number("--seconds", 8.0, 0.1, 3_600)
 @_number("--warm-up", 2.0, 0, 60)
+@_number("--window", 0, 0, 1_000, "Keep so many requests in flight, instead of a fixed rate.")
 @_number("--connections", 32, 1, 1_000, "Connections for orders over REST.")
 @click.option(
     "--request-ids",

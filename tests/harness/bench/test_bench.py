@@ -61,7 +61,7 @@ def test_over_rest_only_a_repeated_order_id_is_a_duplicate(
     answers: list[str], duplicated: int
 ) -> None:
     key: Any = SimpleNamespace(key_id="id", secret="secret")
-    load: Any = SimpleNamespace(rate=100 * len(answers), request_ids=False, flow="pairs")
+    load: Any = SimpleNamespace(rate=100 * len(answers), request_ids=False, flow="pairs", window=0)
     orders = web._Orders(Address("127.0.0.1", 1), [key, key], load)
     waiting = iter(answers)
 
