@@ -254,10 +254,12 @@ class Orders:
         if followed is None:
             return self.name_of(event[1])
         if event[0] == REJECTED and event[_REJECT_REASON] == RejectReason.UNKNOWN_ACCOUNT:
-            name = OrderRejected(*event).limit  # the account of a session that has only one
-        else:
-            name = event[_ACCOUNT[event[0]]] if event[0] in _ACCOUNT else ""
-        return str(name) if name in followed else ""
+            own = str(OrderRejected(*event).limit)  # stated only by a session with one account
+            return own if own in followed else ""
+        name: str = event[_ACCOUNT[event[0]]] if event[0] in _ACCOUNT else ""
+        if not name and len(followed) == 1:  # no order of a FIX gateway lacks its account
+            (name,) = followed
+        return name if name in followed else ""
 
     def of_event(self, event: Event) -> Account | None:
         """The account that an event concerns; None if the event is ignored."""

@@ -266,6 +266,7 @@ MAY_ASK: Final = {
     "officers": WITH_A_ROLE | {"node"},  # the same
     "web_gateways": WITH_A_ROLE | {"node"},  # the same
     "session_accounts": WITH_A_ROLE | {"node"},  # the same
+    "has_mandate": WITH_A_ROLE | {"node"},  # the same
     "children": WITH_A_ROLE | {"node"},  # with values, only a router
     "venue_fills": WITH_A_ROLE | {"node"},  # the same
     "messages": WITH_A_ROLE | {"node"},  # with values, only a relay

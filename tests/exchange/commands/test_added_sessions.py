@@ -222,5 +222,5 @@ async def test_apply_advises_no_restart_for_an_account_that_cannot_change(tmp_pa
             file.write('[[fix_sessions]]\ncomp_id = "MYFIRM"\naccount = "ACC3"\n')
         output = await exchange.output("config", "apply")
     assert "MYFIRM (MYFIRM)" in output
-    assert "Put the old account back before a gateway restarts" in output
+    assert "or list the account under `accounts`" in output
     assert "needs a restart" not in output
