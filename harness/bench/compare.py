@@ -22,7 +22,7 @@ _FIGURES: Final = (
     *("orders_per_s", "python_share", "ack_us.p50", "ack_us.p99", "ack_us.max"),
     *("written_bytes_per_order", "stolen_share"),
 )
-_TABLES: Final = ("cpu_us_by_role", "commit_to_socket_us.A")
+_TABLES: Final = ("cpu_us_by_role", "cpu_us_caught_up", "commit_to_socket_us.A")
 
 
 class RunFailed(Exception):

@@ -16,13 +16,14 @@ from replicated_exchange.harness.bench.rig import ask_node
 from replicated_exchange.harness.bench.stages import metric_total
 from replicated_exchange.harness.bench.usage import node_status
 from replicated_exchange.harness.deadlines import scaled
-from replicated_exchange.harness.local import LocalExchange, LocalExchangeError
+from replicated_exchange.harness.local import LocalExchange, LocalExchangeError, wait_for
 
 BEHIND_S_MAX: Final = 2.0
 """Readers collect events for up to a second before they write them."""
 SIGNING_S_MAX: Final = 15.0
 """A checkpoint must be signed so long after it is due."""
 _SIGNER: Final = "signer-"
+_CATCH_UP_S: Final = 1_800.0
 _TIMEOUT_S: Final = scaled(20.0)
 
 
@@ -60,6 +61,18 @@ async def places(exchange: LocalExchange, node_id: int) -> dict[str, Place]:
                 read = part.get("drafted_event_seq", part["event_seq"] + part.get("drafted", 0))
                 found[name] = Place(read, last_event)
     return found
+
+
+async def wait_until_followed(exchange: LocalExchange, node_id: int) -> None:
+    """Wait until all readers but the signers have what this node has now. Raises
+    LocalExchangeError."""
+    ends = await places(exchange, node_id)
+
+    async def have_all() -> bool:
+        readers = (await places(exchange, node_id)).items()
+        return all(one.read >= ends[name].last for name, one in readers if _SIGNER not in name)
+
+    await wait_for(have_all, "all readers have caught up", _CATCH_UP_S, poll_s=0.5)
 
 
 class Progress:

@@ -60,6 +60,8 @@ tier = "standard"
 rates = { add = "-0.0020", remove = "0.0030+0.001%" }
 """
 _MARKET_STYLE: Final = Style(has_margin=True, has_protection=True)
+_CASH_FOR_HOURS: Final = 50_000_000_000
+"""In the flow `market`, the busiest accounts build up positions of billions."""
 _ORDER_QUANTITY_MAX: Final = 500_000
 _WINDOWS_MAX: Final = 32
 _FURTHER_CONNECTIONS: Final = 100
@@ -211,7 +213,7 @@ class Market:
                 "account": f"BENCH{number + 1}",
                 "firm": f"BROKER{population.firm(number) + 1}",
                 "type": "cash" if population.is_cash(number) else "margin",
-                "cash": MARGIN_CASH,
+                "cash": _CASH_FOR_HOURS,
                 "max_order_quantity": _ORDER_QUANTITY_MAX,
             }
             tables.append(toml_table("accounts", **terms))

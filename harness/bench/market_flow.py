@@ -224,8 +224,6 @@ class MarketFlow:
             return self._rest(is_near=False)  # so the number of open orders stays near `opening`
         else:
             order = self._any_open_order()
-        if order.side == OFFER and order.note != Note.BRACKET and self._is_cash[order.account]:
-            order.book.lots.appendleft((0, order.account, order.leaves))
         order.book.cancel(order)
         return self._cancel(order, order.note if order.note != Note.FIRST else Note.NONE)
 
@@ -248,7 +246,10 @@ class MarketFlow:
     def _order(
         self, book: Book, side: int, price: int, quantity: int = 0, *, is_cash: bool = False
     ) -> Order:
-        """An order of any account, or of a cash account, which sells only what it has bought."""
+        """An order of any account, or of a cash account, which sells only what it has bought.
+
+        It offers each lot once. A lot that the model has predicted wrongly would otherwise be
+        rejected again and again."""
         lots = book.lots
         if side == OFFER and not quantity and lots and lots[0][0] <= self._key:
             _, account, quantity = lots.popleft()
@@ -338,8 +339,7 @@ class MarketFlow:
         order = self._order(book, side, price, is_cash=is_bracket and any(self._is_cash))
         if not is_linked and chance < self._linked + self._gtd:
             order.note = Note.GTD
-            is_lot = side == OFFER and self._is_cash[order.account]
-            if not (is_near or is_lot) and self._random() < _EXPIRING_GTD:
+            if not is_near and self._random() < _EXPIRING_GTD:
                 # The model has no clock, so it leaves this order out.
                 order.price -= side * 30
                 order.lifetime = f"59=6\x01126={SOON}\x01"

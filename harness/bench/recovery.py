@@ -54,6 +54,7 @@ class Loaded(NamedTuple):
     restore_s: float
     cpu_s: float
     memory_bytes: int
+    open_orders: int
 
 
 async def run_recovery(
@@ -80,12 +81,12 @@ async def run_recovery(
         history = await asyncio.to_thread(in_new_process, work)
         say("loading the snapshot")
         snapshots = exchange.config.data_dir / "node-1" / "snapshots"
-        read_s, restore_s, cpu_s, memory_bytes = await asyncio.to_thread(
+        read_s, restore_s, cpu_s, memory_bytes, open_orders = await asyncio.to_thread(
             in_new_process, measure_load, snapshots
         )
         try:
             return {
-                "open_orders": orders,
+                "open_orders": open_orders,
                 "symbols": len(exchange.config.instruments),
                 "special_percent": special,
                 "names": orders + names,
@@ -120,7 +121,8 @@ def measure_load(snapshots: Path) -> Loaded:
     del snapshot
     memory_bytes = resident_bytes(os.getpid()) - memory_before
     assert replica.next_event_seq > 1, "an empty replica came out of a snapshot"
-    return Loaded(read_s - begun_s, restored_s - read_s, cpu_s, memory_bytes)
+    open_orders = sum(len(each.open_orders) for each in replica.service.state.sessions.values())
+    return Loaded(read_s - begun_s, restored_s - read_s, cpu_s, memory_bytes, open_orders)
 
 
 async def _measure_restart(exchange: LocalExchange) -> Facts:

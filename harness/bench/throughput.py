@@ -22,7 +22,12 @@ from replicated_exchange.harness.bench.figures import (
     percentiles,
 )
 from replicated_exchange.harness.bench.flow import MIX
-from replicated_exchange.harness.bench.followed import Progress, fallen_behind, places
+from replicated_exchange.harness.bench.followed import (
+    Progress,
+    fallen_behind,
+    places,
+    wait_until_followed,
+)
 from replicated_exchange.harness.bench.load import Market, Setup, set_up
 from replicated_exchange.harness.bench.machine_use import MachineUse, machine_use, use_between
 from replicated_exchange.harness.bench.rig import feed_facts, per_process
@@ -78,6 +83,10 @@ async def _measure(setup: Setup, load: Load) -> Facts:
     how = f"window {load.window}" if load.rate is None else f"{load.rate} requests/s"
     say(f"{load.clients} sessions, {how}: {load.seconds:g} s after a warm-up")
     clocks = await read_clocks(exchange, entry)
+    unloaded_s = None
+    if load.whole and load.rate is None and not load.kill_leader:
+        await wait_until_followed(exchange, await exchange.leader())
+        unloaded_s = cpu_by_process(exchange)
     begun_ns = time.perf_counter_ns() + int(load.warm_up_s * NS_PER_S)
     ended_ns = begun_ns + int(load.seconds * NS_PER_S)
     if load.rate is None:
@@ -105,6 +114,7 @@ async def _measure(setup: Setup, load: Load) -> Facts:
         return verdict | {"stolen_share": use_between(*watched.use, 0)["stolen_share"]}
     if load.kill_leader:
         await exchange.wait_until_whole()
+    caught_up = unloaded_s and await _cpu_until_caught_up(setup, unloaded_s, watched.leader_id)
     stages = await stages_us(exchange, entry, clocks)
     snapshots = await snapshot_figures(exchange, watched.cpu_s)
     say("reconciling")
@@ -127,6 +137,7 @@ async def _measure(setup: Setup, load: Load) -> Facts:
         "mix": {kind: round(audit.mix[kind] / max(1, sent), 3) for kind in MIX},
         "warm_up_s": load.warm_up_s,
         **_cpu_figures(watched, audit.answered),
+        "cpu_us_caught_up": caught_up,
         "snapshots": snapshots,
         **use_between(*watched.use, audit.answered),
         "resident_mib": watched.resident_mib,
@@ -140,6 +151,16 @@ async def _measure(setup: Setup, load: Load) -> Facts:
         "killed_after_s": watched.killed_after_s,
     }
     return facts | shared
+
+
+async def _cpu_until_caught_up(setup: Setup, before_s: dict[str, float], leader_id: int) -> Facts:
+    """The exchange's CPU time for each request, with the work that the readers had left undone."""
+    say("waiting for the readers")
+    await wait_until_followed(setup.exchange, leader_id)
+    requests = max(1, sum(session.sent for session in setup.driver.sessions))
+    used_s = cpu_by_process(setup.exchange)
+    used_us = {name: 1e6 * (used_s[name] - before_s[name]) / requests for name in used_s}
+    return by_role(used_us | {"total": sum(used_us.values())}, leader_id)
 
 
 class _Watched(NamedTuple):
