@@ -26,7 +26,8 @@ from replicated_exchange.cluster.server.known_hosts import KnownHosts
 BYTES_MAX: Final = 4_096
 """Of the head and the body of a direct request together."""
 HEADS_MAX: Final = 16
-"""Remembered for each connection. The heads of one client differ in their Content-Length."""
+"""Remembered for each connection. The heads of one client differ in their Content-Length. None is
+replaced, because a client with request IDs would then leave garbage with each request."""
 BODY_WAIT_S: Final = 0.5
 """Some clients write head and body apart. A body that takes longer is left to aiohttp."""
 _END_OF_HEAD: Final = b"\r\n\r\n"
@@ -217,9 +218,9 @@ class DirectRequests:
                 path = f"{line[1].decode()}/{last.decode()}"
                 message = message._replace(path=path, url=message.url.with_path(path, encoded=True))
         elif (parsed := self._parse(data[:body_at])) is not None:
-            if len(self._parsed) >= HEADS_MAX:
-                self._parsed.clear()
-            message, body_size = self._parsed[key] = parsed
+            message, body_size = parsed
+            if len(self._parsed) < HEADS_MAX:
+                self._parsed[key] = parsed
         else:
             return None
         parts = {part: last.decode()} if part else {}

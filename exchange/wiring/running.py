@@ -46,6 +46,7 @@ from replicated_exchange.exchange.config.process_table import (
     OPERATIONS,
     OUCH,
     POST_TRADE,
+    WEB,
     WITNESS,
     Process,
 )
@@ -85,6 +86,8 @@ while another part computes. Python's 5 ms would let one busy part hold up all o
 _YOUNG_OBJECTS = 50_000
 """More than the batches of all its consumers' writes. With Python's threshold, the collector would
 visit each batch several times while it waits."""
+_YOUNG_OBJECTS_OF_WEB = 20_000
+"""The same for a thousand requests that wait in a web gateway. More would lengthen its pauses."""
 
 logger = system.logger(__name__)
 
@@ -299,6 +302,8 @@ async def _serve_once(config: Config, process: Process, make: Factory, stop: asy
         if process.kind is POST_TRADE:
             sys.setswitchinterval(_THREAD_SWITCH_S)
             gc.set_threshold(_YOUNG_OBJECTS)
+        elif process.kind is WEB:
+            gc.set_threshold(_YOUNG_OBJECTS_OF_WEB)
     comparison = asyncio.create_task(_log_differences(config, process, service))
     try:
         if process.kind is NODE:
