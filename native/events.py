@@ -119,10 +119,23 @@ class NumberedEvents(_Packed):
         events = unpack(self.packed(start, stop))
         return list(zip(map(self.number, range(start, stop)), events, strict=True))
 
+    def __reduce__(self) -> tuple[Any, ...]:
+        """The events stay packed on their way to another process."""
+        numbers = list(map(self.number, range(len(self))))
+        record = 0, 0, 0, 0, numbers, msgspec.Raw(self.packed(0, len(self)))
+        return _events_of_piece, (pack((0, 0, 0, [record])),)
+
     def without_numbers(self) -> PackedEvents:
         events = PackedEvents()
         events.add_packed(self.packed(0, len(self)))
         return events
+
+
+def _events_of_piece(data: bytes) -> NumberedEvents:
+    piece = native.core.read_piece(data, 0, NumberedEvents)
+    assert piece is not None, "the core has read these events before"
+    *_, ((*_, events),) = piece
+    return events
 
 
 def of_kinds(

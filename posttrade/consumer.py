@@ -51,6 +51,9 @@ class Consumer(ABC):
     """Whether the events of a batch may be NumberedEvents (native/events.py)."""
     reached_ns = 0
     """The time of the cursor that `open` has given; 0 if it is not known."""
+    shared: tuple[str, ...] = ()
+    """For a consumer that can run in a helper process: the attributes that the event loop reads or
+    sets, also through `facts`. They must be picklable, and are replaced instead of changed."""
 
     @abstractmethod
     def open(self) -> Position | None:

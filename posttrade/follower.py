@@ -6,6 +6,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import Callable
+from functools import partial
 from typing import Any, Final, TypeVar
 
 from replicated_exchange.cluster.codec import Refusal
@@ -20,6 +21,7 @@ from replicated_exchange.posttrade.consumer import (
     SkippingConsumer,
     Unavailable,
 )
+from replicated_exchange.posttrade.consumer_process import ConsumerProcess
 from replicated_exchange.posttrade.failing_event import FailingEvent
 from replicated_exchange.posttrade.missed_events import Missed
 
@@ -48,9 +50,12 @@ class _Skipped(Exception):
 
 
 class ConsumerRunner:
-    """Reads the next events while the consumer writes, and holds at most two writes' worth."""
+    """Reads the next events while the consumer writes, and holds at most two writes' worth. With
+    a `process`, the consumer's methods run there."""
 
-    def __init__(self, consumer: Consumer, source: EventSource) -> None:
+    def __init__(
+        self, consumer: Consumer, source: EventSource, process: ConsumerProcess | None = None
+    ) -> None:
         self.name = consumer.name
         self.cursor: Position | None = None
         self.behind = self.failures = self.openings = 0
@@ -63,7 +68,7 @@ class ConsumerRunner:
         """The time of the cursor; 0 if it is not known."""
         self.has_worked = asyncio.Event()
         """Set after each call of the consumer. The task that waits for it clears it."""
-        self._consumer, self._source = consumer, source
+        self._consumer, self._source, self._process = consumer, source, process
         self._skip: Missed | None = None
         self._failing: FailingEvent | None = None
         self._thread = system.executor(1, consumer.name)
@@ -122,6 +127,8 @@ class ConsumerRunner:
     async def close(self) -> None:
         """Wait for a write that is under way, and close the consumer."""
         await self._close_consumer()
+        if self._process is not None:
+            self._thread.submit(self._process.end)
         self._thread.shutdown()
 
     async def _close_consumer(self) -> None:
@@ -200,6 +207,8 @@ class ConsumerRunner:
 
     async def _call(self, method: Callable[..., _Result], *arguments: Any) -> _Result:
         self._busy_since_s = system.monotonic()
+        if self._process is not None:
+            method = partial(self._process.call, method)
         try:
             return await asyncio.get_running_loop().run_in_executor(
                 self._thread, method, *arguments

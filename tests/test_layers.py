@@ -127,7 +127,7 @@ WITH_THE_REAL_STREAMS = (
     *("cluster.node.pages.", "cluster.snapshots.replay_process.", "posttrade.audit.signer."),
     *("exchange.cli.", "exchange.container_", "exchange.healthcheck.", "exchange.reject_reasons."),
     *("exchange.console.", "exchange.commands.console.", "replicated_exchange.market.sniping."),
-    *("exchange.supervision.", "exchange.commands.run."),
+    *("exchange.supervision.", "exchange.commands.run.", "posttrade.consumer_process."),
 )
 DATE_OF_ITS_OWN = re.compile(
     r"\blocal_date\(|\)\.date\(\)|\bdate\.fromtimestamp|system\.now\((?!UTC\))"  # of a time

@@ -7,12 +7,27 @@ core that matches orders, while other cores are idle.
 from __future__ import annotations
 
 import contextlib
+import math
 import os
 from collections.abc import Collection
 from pathlib import Path
+from typing import Final
 
+_QUOTA: Final = Path("/sys/fs/cgroup/cpu.max")
 _helper_cores: set[int] = set()
 """Empty unless this process is pinned."""
+
+
+def usable_cores() -> int:
+    """The cores on which this process may run at once, on Linux. As in Python 3.13, the variable
+    PYTHON_CPU_COUNT replaces that number."""
+    if (stated := os.environ.get("PYTHON_CPU_COUNT", "")).isdecimal():
+        return int(stated)
+    count = len(os.sched_getaffinity(0))
+    with contextlib.suppress(OSError, ValueError):  # the container has no quota
+        quota_us, period_us = map(int, _QUOTA.read_text().split())
+        count = min(count, math.ceil(quota_us / period_us))
+    return count
 
 
 def pin(cores: Collection[int], helper_cores: Collection[int]) -> None:

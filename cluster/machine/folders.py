@@ -9,7 +9,7 @@ from __future__ import annotations
 import contextlib
 import errno
 import os
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from pathlib import Path
 
 _data_folders: list[tuple[Path, int]] = []
@@ -33,6 +33,16 @@ def working_in(data_folder: Path) -> Iterator[None]:
     finally:
         _data_folders.pop()
         os.close(descriptor)
+
+
+def data_folders() -> list[tuple[Path, int]]:
+    """The paths and descriptors that a helper process needs for `inherit`."""
+    return list(_data_folders)
+
+
+def inherit(of_parent: Iterable[tuple[Path, int]]) -> None:
+    """Work in the data folders of the process that has passed on their descriptors."""
+    _data_folders.extend(of_parent)
 
 
 def make_folder(path: Path, mode: int = 0o777) -> None:

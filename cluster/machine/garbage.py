@@ -21,6 +21,9 @@ although all are released with the batch. A full collection scans every order: h
 million, during which nothing is matched and the other nodes elect a new leader."""
 EVENTS_PER_COLLECTION: Final = 2_000
 """Each pause then stays near 0.5 ms."""
+CONSUMERS_YOUNG_OBJECTS: Final = 50_000
+"""The first threshold of the post-trade process: more than the batches of all its consumers'
+writes. With Python's threshold, the collector would visit each batch several times."""
 _FEW_CONNECTIONS: Final = 250
 _STEP_S: Final = 0.1
 _STEPS_PER_COUNT: Final = 50

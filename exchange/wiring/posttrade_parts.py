@@ -30,6 +30,7 @@ from replicated_exchange.exchange.records.store_location import (
 from replicated_exchange.gateway.http.tokens import Tokens, read_or_make_key
 from replicated_exchange.posttrade.business_metrics import BusinessCounter
 from replicated_exchange.posttrade.consumer import GATHER_S, Consumer, EventSource, Unavailable
+from replicated_exchange.posttrade.consumer_process import ConsumerProcess, has_cores
 from replicated_exchange.posttrade.fence import Fence
 from replicated_exchange.posttrade.follower import ConsumerRunner
 from replicated_exchange.posttrade.gateway_port import (
@@ -89,12 +90,13 @@ def server(config: Config, process: Process, holder: Holder | None = None) -> Po
         connect = partial(Nodes(config, process).client, from_event_seq=0)
         submit = holder.submit if holder else partial(submit_once, connect)
         ledger = ledger_writer(config, takeover, fence)
-        store = store_writer(config, takeover, fence)
+        make_store = _store_factory(config, takeover, fence)
+        store = make_store()
         extent = _reader(config, process, store).extent
         opening = LateOpening(partial(_restate, config, process, "nothing was stored"))
         source = partial(_of_store, config, process, opening)
         counters.append(business := BusinessCounter(source(store), extent))
-        parts.append(of_store := ConsumerRunner(store, business))
+        parts.append(of_store := ConsumerRunner(store, business, _helper(make_store)))
         of_ledger = ConsumerRunner(ledger, source(ledger))
         ask = _reader(config, process, ledger).ask
         parts.append(StatingFollower(of_ledger, ledger, submit, ask))
@@ -212,16 +214,27 @@ async def _restate(config: Config, process: Process, effect: str) -> None:
         raise Unavailable(f"{effect}: the balances are needed ({error})") from error
 
 
+def _helper(make: Callable[[], Consumer]) -> ConsumerProcess | None:
+    """For the two consumers that need the most time."""
+    return ConsumerProcess(make) if has_cores() else None
+
+
 def alert_writer(config: Config) -> AlertWriter:
+    return _alerts_factory(config)()
+
+
+def _alerts_factory(config: Config) -> Callable[[], AlertWriter]:
     from replicated_exchange.posttrade.surveillance.writer import AlertWriter  # noqa: PLC0415
 
-    return AlertWriter(alerts_path(config), {each.account: each.firm for each in config.accounts})
+    firms = {each.account: each.firm for each in config.accounts}
+    return partial(AlertWriter, alerts_path(config), firms)
 
 
 def _surveillance(config: Config, process: Process) -> tuple[ConsumerRunner, AlertWriter]:
-    writer = alert_writer(config)
+    make = _alerts_factory(config)
+    writer = make()
     events, nodes = event_source(config, process, writer), _reader(config, process, writer)
-    return ConsumerRunner(writer, StoreSource(events, nodes, writer)), writer
+    return ConsumerRunner(writer, StoreSource(events, nodes, writer), _helper(make)), writer
 
 
 def _supplements(config: Config, process: Process) -> list[Supplement]:
@@ -304,8 +317,14 @@ def _reader(config: Config, process: Process, consumer: Consumer) -> EventReader
 def store_writer(
     config: Config, takeover: Takeover | None = None, fence: Fence | None = None
 ) -> StoreWriter:
+    return _store_factory(config, takeover, fence)()
+
+
+def _store_factory(
+    config: Config, takeover: Takeover | None, fence: Fence | None
+) -> Callable[[], StoreWriter]:
     firms = {each.account: each.firm for each in config.accounts}
-    return StoreWriter(store_location(config, fence), store_zone(config), firms, takeover)
+    return partial(StoreWriter, store_location(config, fence), store_zone(config), firms, takeover)
 
 
 def ledger_writer(config: Config, takeover: Takeover, fence: Fence | None = None) -> LedgerWriter:

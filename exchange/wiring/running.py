@@ -26,7 +26,7 @@ from replicated_exchange.cluster.client import ClientRefused
 from replicated_exchange.cluster.errors import EntryFailed, NodeRemoved, Superseded
 from replicated_exchange.cluster.machine import priority, system, versions
 from replicated_exchange.cluster.machine.folders import working_in
-from replicated_exchange.cluster.machine.garbage import keep_buffers
+from replicated_exchange.cluster.machine.garbage import CONSUMERS_YOUNG_OBJECTS, keep_buffers
 from replicated_exchange.cluster.server.small_files import write_file
 from replicated_exchange.cluster.storage.segment import JournalError
 from replicated_exchange.cluster.tools.admin import Unreachable
@@ -83,11 +83,8 @@ _LONGEST_POLL_S = 30.0
 _THREAD_SWITCH_S = 0.001
 """A part of the post-trade process waits this long for the GIL after each call of its database,
 while another part computes. Python's 5 ms would let one busy part hold up all others."""
-_YOUNG_OBJECTS = 50_000
-"""More than the batches of all its consumers' writes. With Python's threshold, the collector would
-visit each batch several times while it waits."""
 _YOUNG_OBJECTS_OF_WEB = 20_000
-"""The same for a thousand requests that wait in a web gateway. More would lengthen its pauses."""
+"""A threshold of the collector for a thousand waiting requests. More would lengthen its pauses."""
 
 logger = system.logger(__name__)
 
@@ -301,7 +298,7 @@ async def _serve_once(config: Config, process: Process, make: Factory, stop: asy
         gc.freeze()
         if process.kind is POST_TRADE:
             sys.setswitchinterval(_THREAD_SWITCH_S)
-            gc.set_threshold(_YOUNG_OBJECTS)
+            gc.set_threshold(CONSUMERS_YOUNG_OBJECTS)
         elif process.kind is WEB:
             gc.set_threshold(_YOUNG_OBJECTS_OF_WEB)
     comparison = asyncio.create_task(_log_differences(config, process, service))

@@ -9,11 +9,13 @@ from pathlib import Path
 from typing import Any, Final, NamedTuple
 
 from replicated_exchange.cluster.tools import admin
+from replicated_exchange.exchange.config.process_table import POST_TRADE
 from replicated_exchange.exchange.config.settings import client_tls, node_addresses
 from replicated_exchange.exchange.processes import cpu_seconds
 from replicated_exchange.harness.bench.rig import per_process
 from replicated_exchange.harness.deadlines import scaled
 from replicated_exchange.harness.local import LocalExchange, LocalExchangeError
+from replicated_exchange.posttrade.consumer_process import has_cores
 
 NODE_CHILDREN: Final = "node-children"
 """The processes that nodes start: for snapshots, hashes and checks, and for their HTTP pages."""
@@ -27,7 +29,18 @@ def cpu_by_process(exchange: LocalExchange) -> dict[str, float]:
     down = {process.name: 0.0 for process in exchange.config.processes()}
     nodes = (exchange.pid(f"node-{node_id}") for node_id in exchange.config.node_ids)
     children_s = cpu_of_children(pid for pid in nodes if pid is not None)
-    return down | per_process(exchange, cpu_seconds) | {NODE_CHILDREN: children_s}
+    own_s = down | per_process(exchange, cpu_seconds)
+    return own_s | _of_post_trade_helpers(exchange, own_s) | {NODE_CHILDREN: children_s}
+
+
+def _of_post_trade_helpers(exchange: LocalExchange, names: Container[str]) -> dict[str, float]:
+    """Those of the store and of surveillance, on a machine that has the cores for them."""
+    if POST_TRADE.name not in names or not has_cores():
+        return {}
+    parent = exchange.pid(POST_TRADE.name)
+    helpers = [] if parent is None else sorted(children_of({parent}))
+    used_s = [*map(cpu_seconds, helpers), 0.0, 0.0]
+    return {f"{POST_TRADE.name}-helper-{n}": used_s[n - 1] for n in (1, 2)}
 
 
 def cpu_of_children(pids: Iterable[int]) -> float:

@@ -3,14 +3,16 @@
 from __future__ import annotations
 
 import _sqlite3
+import fcntl
+import os
 import shutil
 import sqlite3
-import threading
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager, nullcontext
 from functools import partial, reduce
 from itertools import islice
 from operator import iadd
+from pathlib import Path
 from typing import Final
 
 from replicated_exchange import native
@@ -33,8 +35,6 @@ _FREE_SHARE: Final = 10
 """A file without that value is written again when one page in this many is free."""
 _SPARE_BYTES: Final = 1 << 30
 """Such a copy leaves room for the reserve of a node on the same disk."""
-_OPENING: Final = threading.Lock()
-"""SQLite does not wait for a lock while another connection switches a new file to WAL mode."""
 _OF_A_NEW_FILE: Final = ("page_size = 8192", f"auto_vacuum = {_INCREMENTAL}")
 _WRITER_SETTINGS: Final = (
     "journal_mode = WAL",
@@ -72,6 +72,18 @@ def _connect(address: str, *, writes: bool) -> tuple[sqlite3.Connection, bool]:
     return db, True
 
 
+@contextmanager
+def _opening_in(folder: Path) -> Iterator[None]:
+    """SQLite does not wait for a lock while another connection switches a new file to WAL mode. The
+    writers of the store and of the ledger may be in different processes."""
+    descriptor = os.open(folder, os.O_RDONLY)
+    try:
+        fcntl.flock(descriptor, fcntl.LOCK_EX)
+        yield
+    finally:
+        os.close(descriptor)
+
+
 def _insertion(table: Table, rows: int) -> str:
     places = f"({', '.join('?' * len(table.columns))})"
     return f"{_INSERT} {table.name} VALUES {', '.join([places] * rows)}"
@@ -88,14 +100,14 @@ class Sqlite(Database):
         with self._failures():
             self._db, self._takes_packed_rows = _connect(address, writes=writes)
             try:
-                with _OPENING if writes else nullcontext():
+                with _opening_in(location.path.parent) if writes else nullcontext():
                     is_new = writes and not location.path.stat().st_size
                     settings = usual_syncing(), *_OF_A_NEW_FILE * is_new, *_WRITER_SETTINGS
                     for setting in settings * writes:
                         self._db.execute(f"PRAGMA {setting}")
                     if writes and not use_steps():
                         self._db.execute(f"PRAGMA {_WITHOUT_STEPS}")
-            except sqlite3.Error:
+            except (sqlite3.Error, OSError):
                 self._db.close()
                 raise
         self._opened_inode = self._inode()

@@ -46,6 +46,10 @@ class StoreWriter(SkippingConsumer):
     most_events = 40_000
     busy_pause_s = 0.5  # a report waits only a second for the latest events
     keeps_packed = True
+    shared = (
+        *("gaps", "lacks_start", "last_event", "zone_changes"),
+        *("_exchange_id", "_state", "_alert"),
+    )
 
     def __init__(
         self,

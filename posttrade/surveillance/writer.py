@@ -52,6 +52,7 @@ class AlertWriter(SkippingConsumer):
     most_events = 20_000
     pause_s = 0.2
     busy_pause_s = 0.4
+    shared = "gaps", "lacks_start", "last_event", "revision", "_exchange_id", "_facts"
 
     def __init__(self, path: Path, firms: Mapping[str, str] | None = None) -> None:
         self.gaps = Gaps()
