@@ -392,6 +392,10 @@ class InstrumentBooks(Generic[O]):
         side are excluded. For `free_range`, see `reach`.
         """
         self.minimum_quantity.start_search()
+        if not (self.hidden or self.minimum_quantity):
+            if free_range is not None and self.displayed:
+                free_range(None)  # asking drops old trades from its window, which a snapshot shows
+            return None
         for side in (BUY, SELL):
             best = self._best_of_any(opposite_side(side))
             if best is None:

@@ -169,8 +169,11 @@ class _StopSide(Generic[O]):
 
     def quiet_keys(self) -> tuple[int, int]:
         """The lowest and the highest key of a trade that triggers and moves no order."""
-        lowest = max((each[-1].key for each in self.trails if each), default=-_BEYOND_ALL_PRICES)
-        return lowest, self.next_stops[0][0] - 1 if self.next_stops else _BEYOND_ALL_PRICES
+        lowest = -_BEYOND_ALL_PRICES
+        for trails in self.trails:
+            if trails:
+                lowest = max(lowest, trails[-1].key)
+        return lowest, self.next_stops[0][0] - 1 if self.orders else _BEYOND_ALL_PRICES
 
     def in_order(self) -> list[O]:
         """All orders in trigger order. O(n log n)."""

@@ -278,6 +278,9 @@ class Store:
     ) -> int:
         """Session.count_orders."""
 
+    def close_open(self, session: int, order: Any, kept: int, /) -> None:
+        """Session.close, which remembers so many closed orders."""
+
     def append_closed(self, session: int, order: Any, /) -> None: ...
     def closed_order(self, session: int, place: int, /) -> Any: ...
     def find_closed(self, session: int, order_id: int, /) -> Any: ...

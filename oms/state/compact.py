@@ -16,6 +16,7 @@ from functools import partial
 from itertools import chain, islice
 from typing import TYPE_CHECKING, Any, Final
 
+from replicated_exchange.oms.state import sessions
 from replicated_exchange.oms.state.expiries import Expiries
 from replicated_exchange.oms.state.name_parts import NamesPart, unpack_names
 from replicated_exchange.oms.state.names import NAMES_NO_ORDER, Names, number_name
@@ -143,6 +144,9 @@ class CompactOpenOrders(MutableMapping[int, Order]):
         if order is None:
             raise KeyError(order_id)
         return order
+
+    def get(self, order_id: int, default: Any = None) -> Any:
+        return self._store.open_order(self._session, order_id) or default
 
     def __setitem__(self, order_id: int, order: Order) -> None:
         self._store.set_open(self._session, order_id, order)
@@ -276,6 +280,9 @@ class CompactSession(Session):
         return self._store.count_open(
             self._number, after, through, symbol, side, self.only(account)
         )
+
+    def close(self, order: Order) -> None:
+        self._store.close_open(self._number, order, sessions.CLOSED_ORDERS_KEPT)
 
     def known_order(self, order_id: int) -> Order | None:
         order: Order | None = self._store.open_order(self._number, order_id)

@@ -347,7 +347,10 @@ class SpecialOrder(Order):
 
     def current_terms(self) -> Terms:
         """The terms with the current stop price."""
-        return self.terms._replace(stop_price=self.stop_price)
+        terms = self.terms
+        if self.trail is None and self._stop_price == terms.stop_price:
+            return terms
+        return terms._replace(stop_price=self.stop_price)
 
 
 class LinkedOrder(SpecialOrder):

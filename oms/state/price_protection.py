@@ -160,10 +160,11 @@ class PriceProtection:
         """The range of trade prices that stay within `volatility_bps` of `price` (None: ignored),
         of the last trade however old, and of all trades in the window."""
         self.forget_old(now_ns)
-        prices = [each for each in (self._lowest, self._highest, price) if each]
-        if not prices:
+        lowest, highest = self._lowest, self._highest
+        if price:
+            lowest, highest = min(lowest or price, price), max(highest, price)
+        if not highest:
             return 0, HIGHEST_PRICE
-        lowest, highest = min(prices), max(prices)
         fallen = highest * (BASIS_POINTS - self.volatility_bps) // BASIS_POINTS
         risen = (lowest * (BASIS_POINTS + self.volatility_bps) - 1) // BASIS_POINTS
         return fallen + 1, risen

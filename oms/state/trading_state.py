@@ -325,8 +325,11 @@ class Listing:
 
     def forget(self, order: Order) -> None:
         """Unregister an order that is closed or being replaced."""
-        for known in (self.special, self.pegs, self.minimum_quantity):
-            known.discard(order)
+        if type(order) is Order:
+            return
+        self.special.discard(order)
+        self.pegs.discard(order)
+        self.minimum_quantity.discard(order)
         if self.held_exits:
             self.forget_held(order)
         if self.midpoint_orders and (own := self.midpoint_orders.get(order.account)):
@@ -383,10 +386,7 @@ class Listing:
         if place is self.stops:
             assert isinstance(order, SpecialOrder)
             self.stops.remove(order)
-        elif any(
-            place is each
-            for each in (self.triggered, self.for_close, self.delayed, self.exits, self.routed)
-        ):
+        elif isinstance(place, dict):  # `triggered`, `for_close`, `delayed`, `exits` or `routed`
             order.level = None
             del place[order.order_id]
         elif place is self.pegs:

@@ -8,6 +8,7 @@ enumeration members would print differently on a replica that was restored from 
 
 from __future__ import annotations
 
+from functools import cache
 from typing import Any, Final
 
 from replicated_exchange.matching.types import BUY, SELL
@@ -226,9 +227,18 @@ def with_lasting_terms(event: Event, order: Order, rules: Rules) -> Event:
 
 def with_link(event: Event, link: Link, terms: Terms) -> Event:
     """Complete an event of a linked order."""
-    named = EVENT_TYPES[event[0]].tuple_class(*event)
-    whole = tuple(named._replace(terms=tuple(terms), link=tuple(link)))
-    return whole[: max(named._fields.index("link") + 1, len(event))]
+    defaults, of_terms, of_link = _linked_layout(event[0])
+    fields = [*event, *defaults[len(event) :]]
+    fields[of_terms], fields[of_link] = tuple(terms), tuple(link)
+    return tuple(fields)
+
+
+@cache
+def _linked_layout(kind: int) -> tuple[tuple[Any, ...], int, int]:
+    """The defaults of an event's fields up to `link`, and the places of `terms` and `link`."""
+    event = EVENT_TYPES[kind].tuple_class
+    of_terms, of_link = event._fields.index("terms"), event._fields.index("link")
+    return tuple(map(event._field_defaults.get, event._fields[: of_link + 1])), of_terms, of_link
 
 
 def with_terms(event: Event, terms: Terms) -> Event:

@@ -31,7 +31,7 @@ from replicated_exchange.oms.state.order_state import (
     terms_of,
 )
 from replicated_exchange.oms.state.trading_state import COLLECTING, Listing
-from replicated_exchange.oms.terms import Instruction
+from replicated_exchange.oms.terms import NO_TERMS, Instruction, Terms
 from replicated_exchange.oms.trading import midpoint_checks
 from replicated_exchange.oms.trading.risk import Refusal
 from replicated_exchange.oms.version import Rules
@@ -52,6 +52,7 @@ _KNOWN_INSTRUCTIONS: Final = int(
     Instruction.HIDDEN | Instruction.POST_ONLY | Instruction.ALL_OR_NONE
 )
 """Those of limit orders. `_refusal_of_stop` checks the one of trailing stop orders."""
+_POST_ONLY: Final = int(Instruction.POST_ONLY)
 _WITH_MIN_QTY: Final = (MARKET, *WITH_LIMIT, PEGGED)
 _IMMEDIATE: Final = (int(TimeInForce.IOC), int(TimeInForce.FOK))
 _WAITING_OR_IOC: Final = (*WAITING, int(TimeInForce.IOC))
@@ -63,8 +64,10 @@ _TIMES_OF_TYPES: Final[dict[int, tuple[int, ...]]] = {
     OrderType.MARKET_TO_LIMIT: _WAITING_OR_IOC,
     OrderType.PEGGED: WAITING,
 }
+_RARE_TERMS: Final = slice(*map(Terms._fields.index, ("trail_amount", "expire_time_ns")))
+"""The terms that most special orders lack: all but the stop price and the expire time."""
 _BEFORE_THE_OPENING: Final = (int(TradingState.PRE_OPEN), int(TradingState.OPENING_AUCTION))
-ONLY_WHILE_TRADING: Final = Instruction.POST_ONLY | Instruction.ALL_OR_NONE
+ONLY_WHILE_TRADING: Final = int(Instruction.POST_ONLY | Instruction.ALL_OR_NONE)
 
 
 def refusal_of_terms(
@@ -72,6 +75,8 @@ def refusal_of_terms(
 ) -> Refusal | None:
     """Reject invalid terms, or return None. The checks of type, time in force and quantity in
     oms.trading.risk must have passed."""
+    if order.terms[_RARE_TERMS] == NO_TERMS[_RARE_TERMS] and not order.is_pegged:
+        return _refusal_of_times(order, now_ns) or _refusal_of_stop(order, listing, rules)
     is_dark = order.terms.in_midpoint_book and rules.has_midpoint_books
     return (
         (midpoint_checks.refusal_of_book(order, listing) if is_dark else None)
@@ -100,7 +105,7 @@ def refusal_of_arrival(
 
 def _refusal_of_trade(order: Order, listing: Listing, now_ns: int, rules: Rules) -> Refusal | None:
     """Reject a post-only order that would trade at once, including with hidden orders."""
-    is_post_only = terms_of(order).instructions & Instruction.POST_ONLY
+    is_post_only = isinstance(order, SpecialOrder) and order.terms.instructions & _POST_ONLY
     if is_post_only and listing.books.would_take(
         order, order.price, listing.free_range_at(now_ns), is_bounded=rules.works_in_pieces
     ):
@@ -117,6 +122,8 @@ def _refusal_of_another(order: Order, listing: Listing, replaced: Order | None) 
         return None
     if order.terms.in_midpoint_book:
         return None if replaced else midpoint_checks.refusal_of_one_more(order, listing)
+    if not (order.has_minimum_qty or order.is_pegged):
+        return None
     waits = order.order_type != OrderType.MARKET and order.time_in_force not in _IMMEDIATE
     for is_one, others, most in (
         (order.is_pegged, listing.pegs, PEGS_PER_ACCOUNT),
@@ -203,7 +210,8 @@ def trail_too_wide(best_price: int) -> Refusal:
 
 def _refusal_of_instructions(order: SpecialOrder, rules: Rules) -> Refusal | None:
     """Require known instructions, on a limit order that can rest."""
-    said = order.terms.instructions
+    if not (said := order.terms.instructions):
+        return None
     known = _KNOWN_INSTRUCTIONS | (_OF_ROUTING if rules.routes_orders else 0)
     known |= int(Instruction.TRAIL_PERCENT) if rules.trails_by_percent else 0
     if said & ~known or said < 0:

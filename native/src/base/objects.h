@@ -256,6 +256,12 @@ static inline wide floor_divide(wide value, int64_t divisor)
     return value / divisor - (value % divisor < 0);
 }
 
+/* The name of a method, which `*kept` saves for the next call. */
+static inline PyObject *interned(PyObject **kept, const char *name)
+{
+    return *kept ? *kept : (*kept = allocated(PyUnicode_InternFromString(name)));
+}
+
 /* Drop the result of a call. False: the call has raised. */
 static inline bool returned(PyObject *result)
 {

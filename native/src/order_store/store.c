@@ -151,6 +151,29 @@ uint32_t take_closed(SessionOrders *session)
     return session->closed[session->closed_first++];
 }
 
+void close_in_session(Store *store, uint32_t slot, size_t kept)
+{
+    bool fits = true;
+    uint32_t number = record_at(store, slot)->session;
+    SessionOrders *session = store->sessions[number];
+    if (record_at(store, slot)->flags & OPEN)
+        remove_open(store, slot);
+    add_closed(store, number, slot);
+    if (session->closed_used - session->closed_first <= kept)
+        return;
+    slot = take_closed(session);
+    const Record *oldest = record_at(store, slot);
+    wide status = NUMBER_OF_ORDER(oldest, oldest->status, ord_status);
+    if (oldest->flags & NAMED)
+        set_target(store, number, oldest->name, (uint8_t)status);
+    release(store, slot, CLOSED);
+    if (session->closed_used - session->closed_first > 4) { /* those that are forgotten next */
+        prefetch(record_at(store, session->closed[session->closed_first + 4]));
+        prefetch(target_of(&session->names,
+                           record_at(store, session->closed[session->closed_first + 1])->name));
+    }
+}
+
 void add_to_book(Store *store, uint32_t book, bool is_hidden, uint32_t slot, bool is_buy,
                  uint32_t price, uint32_t leaves_qty)
 {

@@ -329,6 +329,9 @@ void add_closed(Store *store, uint32_t session, uint32_t slot);
 /* Take the oldest closed order off the list. The caller releases CLOSED. */
 uint32_t take_closed(SessionOrders *session);
 
+/* Session.close, also for a named order that was never open. It remembers `kept` closed orders. */
+void close_in_session(Store *store, uint32_t slot, size_t kept);
+
 /* Put an order last in the level of its price. */
 void add_to_book(Store *store, uint32_t book, bool is_hidden, uint32_t slot, bool is_buy,
                  uint32_t price, uint32_t leaves_qty);

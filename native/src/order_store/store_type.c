@@ -450,6 +450,19 @@ OF_SESSION(count_open, 5)
     return new_unsigned(count);
 }
 
+OF_SESSION(close_open, 2)
+{
+    uint64_t kept;
+    if (!as_order(args[0]) || !as_number(args[1], UINT32_MAX, &kept))
+        return NULL;
+    uint32_t slot = find_slot(store, args[0]);
+    const Record *record = slot == NO_SLOT ? NULL : record_at(store, slot);
+    if (!record || (record->flags & (NAMED | OPEN)) != (NAMED | OPEN) || record->session != number)
+        return BROKEN("order %R is not open in its session", FIELD(args[0], Order, order_id));
+    close_in_session(store, slot, kept);
+    Py_RETURN_NONE;
+}
+
 OF_SESSION(append_closed, 1)
 {
     if (!as_order(args[0]))
@@ -1065,6 +1078,7 @@ PyTypeObject StoreType = {
         FAST(next_day),
         FAST(open_order), FAST(set_open), FAST(pop_open), FAST(open_count), FAST(open_ids),
         FAST(open_window), FAST(count_open), FAST(add_mandate),
+        FAST(close_open),
         FAST(append_closed), FAST(closed_order), FAST(find_closed), FAST(pop_closed),
         FAST(closed_count), FAST(note_expiry), FAST(next_expiry),
         {"expiry_count", METHOD(expiry_count), METH_NOARGS, NULL},

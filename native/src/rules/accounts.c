@@ -13,8 +13,10 @@ PyObject *position_in(PyObject *guard, PyObject *symbol)
     if (position)
         return position;
     PyObject *securities = FIELD(FIELD(guard, SessionGuard, ledger), Ledger, securities);
-    position = PyObject_CallMethod(FIELD(guard, SessionGuard, account), "position_in", "O",
-                                   PyDict_GetItem(securities, symbol));
+    static PyObject *method;
+    position = PyObject_CallMethodOneArg(FIELD(guard, SessionGuard, account),
+                                         interned(&method, "position_in"),
+                                         PyDict_GetItem(securities, symbol));
     Py_XDECREF(position); /* its account has it */
     return position;
 }

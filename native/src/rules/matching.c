@@ -36,32 +36,12 @@ bool hold_more(const Party *party, int64_t shares)
 
 void close_order(Run *run, uint32_t slot)
 {
-    bool fits = true;
     Store *store = run->store;
-    uint32_t number = record_at(store, slot)->session;
-    SessionOrders *session = store->sessions[number];
     if (record_at(store, slot)->flags & IN_SPECIAL) {
         leave_set(store, SPECIAL_SET, slot);
         leave_set(store, PEG_SET, slot);
     }
-    if (record_at(store, slot)->flags & OPEN)
-        remove_open(store, slot);
-    add_closed(store, number, slot);
-    if (session->closed_used - session->closed_first <= run->closed_kept)
-        return;
-    slot = take_closed(session);
-    const Record *oldest = record_at(store, slot);
-    wide status = oldest->flags & MATERIALIZED
-                      ? NUMBER(materialized_order(store, oldest), Order, ord_status)
-                      : oldest->status;
-    if (oldest->flags & NAMED)
-        set_target(store, number, oldest->name, (uint8_t)status);
-    release(store, slot, CLOSED);
-    if (session->closed_used - session->closed_first > 4) { /* those that are forgotten next */
-        prefetch(record_at(store, session->closed[session->closed_first + 4]));
-        prefetch(target_of(&session->names,
-                           record_at(store, session->closed[session->closed_first + 1])->name));
-    }
+    close_in_session(store, slot, run->closed_kept);
 }
 
 bool cancel_rest(Run *run, const Party *party, int reason, const Prevented *prevented)

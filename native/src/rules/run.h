@@ -88,12 +88,6 @@ typedef struct {
     size_t pegs_room;
 } Run;
 
-/* The name of a method, which `*kept` saves for the next call. */
-static inline PyObject *interned(PyObject **kept, const char *name)
-{
-    return *kept ? *kept : (*kept = allocated(PyUnicode_InternFromString(name)));
-}
-
 /* --- waiting.c -------------------------------------------------------------------------------- */
 
 enum { WAITER_FIELDS = 4 };
