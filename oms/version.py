@@ -250,6 +250,9 @@ class Rules:
         self.ticks_skip_the_unchanged = since_7
         """A tick spends only a glance on an instrument in which nothing is due, and a revaluation
         on an account without a new mark."""
+        self.revalues_cheaply = since_8
+        """The positions in a revaluation cost what they cost in the compiled core, unless their
+        account has a limit on its loss or the day ends."""
         self.drains_lines = since_6
         """Waiting commands follow the command that lets them go ahead, and count by their cost.
         A paused session leaves the lines of instruments."""

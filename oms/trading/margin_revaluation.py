@@ -39,6 +39,8 @@ CALL_UNITS: Final = 40
 
 _MARK_UNITS: Final = 6
 _SKIPPED_PER_UNIT: Final = 4
+_SPEED_OF_THE_CORE: Final = 8
+"""The compiled core revalues a position at least so many times as fast as Python."""
 _MARGIN: Final = int(AccountType.MARGIN)
 _number: Final = attrgetter("number")
 
@@ -173,6 +175,8 @@ def _sweep_some(state: ExchangeState, ledger: Ledger, room: int) -> bool:
             continue
         units_before = units
         more_units, has_changed = _revalue_account(state, account)
+        if state.rules.revalues_cheaply and not (sweep.closes or account.has_loss_limit):
+            more_units = -(-more_units // _SPEED_OF_THE_CORE)
         units += more_units
         if sweep.closes:
             keep_result(state, account)

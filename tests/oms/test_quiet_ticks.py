@@ -260,7 +260,7 @@ def test_a_revaluation_passes_the_accounts_without_a_new_mark(restarts):
     while lab.has_work:
         lab.apply(small_piece)
         places |= {sweep.next_account} if (sweep := lab.state.ledger.sweep) else set()
-    assert sorted(places) == [0, 1, 2, 20, 40, 60, 80, 100]
+    assert sorted(places) == [0, 12, 32, 52, 72, 92, 112]
     holders = lab.state.ledger.securities["S0"].positions.values()
     assert {each.mark for each in holders} == {103_0000}
 

@@ -557,3 +557,17 @@ def quarantined_commands_and_a_renamed_passkey(market: LogWriter) -> None:
     ann = TO_WEB_GATEWAYS, "ann"
     market.do((Kind.ADD_PASSKEY, *ann, 1, "A1", "P1", False, 0, "key", "phone", ()))
     market.do((Kind.RENAME_PASSKEY, *ann, 2, "A2", "P1", "tablet"))
+
+
+@scenario(instruments=100, since=7)
+def equity_during_a_revaluation(market: LogWriter) -> None:
+    holders = "FIX1", "FIX2", "OUCH1", "TAKER"
+    for symbol in market.symbols:
+        bids = range(PRICE - 9 * TICK, PRICE - TICK, TICK)
+        market.do(*(market.order(each, BUY, 1, bid, symbol) for each in holders for bid in bids))
+        market.do(market.order("MAKER", SELL, 1_000, PRICE + TICK, symbol))
+        market.do(market.order("OTHER", BUY, 1_000, PRICE + TICK, symbol))
+    market.next_second(2)
+    market.do(CLOCK_TICK)
+    while market.leader.continuation():
+        market.do(*(market.request(Kind.QUERY_ACCOUNT, each) for each in ("FIX1", "FIX2", "TAKER")))
