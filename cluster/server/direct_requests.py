@@ -17,8 +17,6 @@ from functools import lru_cache
 from http import HTTPStatus
 from typing import Any, Final, cast
 
-from msgspec import Struct
-
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.server.http_library import aiohttp, web
 from replicated_exchange.cluster.server.known_hosts import KnownHosts
@@ -41,7 +39,8 @@ _hdrs: Final = aiohttp.hdrs
 RawRequestMessage = aiohttp.http.RawRequestMessage
 
 
-class Reply(Struct, gc=False):
+@dataclass(slots=True)
+class Reply:
     """An answer in one piece. `headers` include Content-Type, unless the status is 204."""
 
     status: int
@@ -90,7 +89,8 @@ class Shared:
     """aiohttp then gets each request, and ends the connection with its answer."""
 
 
-class _Head(Struct, gc=False):
+@dataclass(slots=True)
+class _Head:
     """A direct request, as far as it is known without its body."""
 
     handler: Direct
