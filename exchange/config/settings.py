@@ -380,7 +380,7 @@ def drop_copy_settings(config: Config, *, is_spare: bool = False) -> FixGatewayS
     """Settings of the drop copy gateway. It may have no sessions left when it is reloaded."""
     readers = {
         name: FixSessionSettings(
-            **_same(FixSessionSettings, item) | {"accounts": ()},
+            **_same(FixSessionSettings, item),
             copies_of=config.copied_by(item),
             copied_accounts=frozenset(item.accounts),
             copies_by_default=item.names_nothing,

@@ -6,6 +6,8 @@ import tomllib
 from contextlib import asynccontextmanager
 
 import pytest
+from support.spare_lab import COPIES as SPARE_COPIES
+from support.spare_lab import spare_lab
 from support.web_lab import web_lab
 
 from replicated_exchange.clients.fix_client import FixClient, new_order_single
@@ -14,6 +16,7 @@ from replicated_exchange.cluster.replica import Replica
 from replicated_exchange.cluster.upgrades import TooNew, Upgrades
 from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.file import resolved
+from replicated_exchange.exchange.config.process_table import DROP_COPY
 from replicated_exchange.exchange.service.replicated import ExchangeService
 from replicated_exchange.harness.local import wait_for
 from replicated_exchange.oms.commands import CommandKind as Kind
@@ -147,6 +150,32 @@ async def test_the_file_changes_the_list_while_the_session_trades(tmp_path, part
             desk.fix.send("AF", [(584, "cat"), (585, 7), (1, "CAT")])
             await desk.hears("d", "CAT", "I")
             assert "already has everything" in await exchange.output("config", "apply")
+
+
+@pytest.mark.embedded
+async def test_all_of_the_firm_never_means_a_firm_that_the_file_does_not_name(tmp_path):
+    async with web_lab(tmp_path, more=ACCOUNTS + SESSION.replace('"ANN", "BOB"', '"*"')) as lab:
+        exchange = lab.exchange
+        async with logged_on(exchange.config.addresses.fix[0], "DESK") as desk:
+            await exchange.output("accounts", "move", "HOUSE", "OTHER")
+            await exchange.output("config", "apply")
+            assert await desk.order("e", "EVE") == ("EVE", "8")
+            await exchange.output("config", "apply", "--changes")
+            assert await desk.order("a", "ANN") == ("ANN", "0")
+
+
+@pytest.mark.embedded
+async def test_the_spare_of_a_drop_copy_has_the_same_accounts(tmp_path):
+    async with spare_lab(tmp_path, more=MORE) as lab:
+        desk, reader = await lab.member("DESK"), await lab.member("OF_ANN", DROP_COPY)
+        for is_first in (True, False):
+            for account in ("BOB", "ANN"):
+                await lab.answered(desk, name := desk.order("1", 10, "99", (1, account)))
+            await lab.answered(reader, name)
+            if is_first:
+                await lab.check_stores("OF_ANN", SPARE_COPIES)
+                await lab.lose_machine(SPARE_COPIES)
+        assert [each.get(1) for each in reader.messages] == ["ANN", "ANN"]
 
 
 @pytest.mark.embedded

@@ -14,6 +14,7 @@ from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.server.admission.passwords import hash_password
 from replicated_exchange.exchange.commands.accounts.members import remove_sessions
 from replicated_exchange.exchange.commands.config.apply import (
+    account_lists,
     add_rows,
     check_taken,
     elsewhere_lines,
@@ -34,7 +35,6 @@ from replicated_exchange.exchange.commands.users.sessions import (
 )
 from replicated_exchange.exchange.config import added_sessions
 from replicated_exchange.exchange.config.added_sessions import Added
-from replicated_exchange.exchange.config.differences import other_session_accounts
 from replicated_exchange.exchange.config.exposure import findings
 from replicated_exchange.exchange.config.file import (
     FILE_NAME,
@@ -108,6 +108,7 @@ def add(config: Config, comp_id: str, account: str | None, firm: str | None, acc
             f"there is a session {comp_id} already, with other accounts: choose another name"
         )
     is_listed = account in config.by_name("accounts")
+    tables: tuple[dict[str, Any], ...]
     tables = () if is_listed else (_account_table(account, firm or account, known),)
     tables += _tables_of_unlisted(config, [each for each in further if each != account])
     now = config
@@ -245,7 +246,11 @@ def _enter(config: Config, comp_id: str, *, is_new_account: bool) -> list[str]:
         "sessions": [r for r in definitions if r.session == comp_id and r not in held.sessions],
     }
     waiting = add_rows(config, [], **wanted)
-    for name, further in () if waiting else other_session_accounts(config, held):
+    for name, further in (
+        ()
+        if waiting or comp_id not in config.session_accounts
+        else account_lists(config, is_trusted=False)
+    ):
         if name == comp_id:
             command = SetSessionAccounts(CommandKind.SET_SESSION_ACCOUNTS, name, further)
             waiting += proposals_in(act(config, command))

@@ -175,14 +175,11 @@ def apply(config: Config, changes: bool, yes: bool) -> None:
     waiting += proposed
     moves = move_accounts(config, held, is_wanted=changes)
     waiting += moves.waiting
-    lists = (
-        [] if waiting else _account_lists(file, held, is_trusted=changes)
-    )  # after their accounts
-    done["changed accounts of sessions"] = lists
-    for row in lists:
-        waiting += proposals_in(
-            act(config, SetSessionAccounts(CommandKind.SET_SESSION_ACCOUNTS, *row))
-        )
+    if not waiting and (file.session_accounts or held.session_accounts):
+        done["changed accounts of sessions"] = lists = account_lists(config, is_trusted=changes)
+        for row in lists:
+            give = SetSessionAccounts(CommandKind.SET_SESSION_ACCOUNTS, *row)
+            waiting += proposals_in(act(config, give))
     facts: dict[str, Any] = removal.facts | moves.facts
     make_certificates(config)
     if config.tls.roles:
@@ -298,16 +295,27 @@ def _books_and_delays(
             yield what, due, command
 
 
-def _account_lists(
-    file: Config, held: ReplicatedConfiguration, *, is_trusted: bool
-) -> list[tuple[str, tuple[str, ...]]]:
-    """The further accounts to give to sessions. A list that loses an account cancels orders, and so
-    needs --changes."""
-    theirs = dict(held.session_accounts)
+def account_lists(config: Config, *, is_trusted: bool) -> list[tuple[str, tuple[str, ...]]]:
+    """The further accounts to give to sessions, once the accounts are added and moved. A list that
+    loses an account cancels orders, and so needs --changes."""
+    file = config.whole or config
+    tables = file.by_name("accounts")
+    held = held_configuration(config, tables, of_leader=True)
+    assert held is not None, "the exchange has started"
+    theirs, own = dict(held.session_accounts), dict(held.sessions)
+    firms = {each.account: each.firm for each in held.accounts}
+
+    def is_in_its_firm(session: str, accounts: tuple[str, ...]) -> bool:
+        """Otherwise "*" would cover another firm than the file means."""
+        named = () if accounts == ALL_OF_THE_FIRM else accounts
+        firm = tables[file.sessions[session]].firm
+        return all(firms.get(each) == firm for each in (own.get(session, ""), *named))
+
     return [
         (name, ours)
         for name, ours in other_session_accounts(file, held)
         if is_trusted or ours == ALL_OF_THE_FIRM or set(ours) >= set(theirs.get(name, ()))
+        if not ours or is_in_its_firm(name, ours)
     ]
 
 
