@@ -354,10 +354,10 @@ bool make_compact(Store *store, uint32_t slot)
         !read_fields(store, slot, &fields))
         return false;
     /* No rule reads the position of a closed order: a snapshot does not keep it either. */
-    if (is_open ? fields.record.book != before->book ||
-                      !rests_as_a_record(store, order, &fields.record, &fields.special,
-                                         fields.mandate)
-                : NUMBER(order, Order, leaves_qty) != 0 || FIELD(order, Order, level) != Py_None)
+    if (is_open
+            ? fields.record.book != before->book ||
+                  !rests_as_a_record(store, order, &fields.record, &fields.special, fields.mandate)
+            : NUMBER(order, Order, leaves_qty) != 0 || FIELD(order, Order, level) != Py_None)
         return false;
     drop_materialized(store, slot);
     write_fields(store, slot, &fields, fields.record.flags & ~MATERIALIZED);

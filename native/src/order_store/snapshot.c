@@ -168,8 +168,8 @@ static void write_row(const Store *store, uint32_t slot, Buffer *buffer)
     at = write_unsigned(write_unsigned(at, order->status), order->group_id);
     bool is_held = order->flags & COUNTED;
     at = write_signed(at, is_held ? (int64_t)held_price_of(store, slot) - order->price : 0);
-    at = order->flags & WITH_TERMS ? write_special(at, special_at(store, slot))
-                                   : write_array(at, 0);
+    at =
+        order->flags & WITH_TERMS ? write_special(at, special_at(store, slot)) : write_array(at, 0);
     written_to(buffer, account.size > 0 ? write_str(at, account) : at);
 }
 

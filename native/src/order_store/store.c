@@ -84,7 +84,7 @@ void set_expiry(Store *store, uint32_t slot, int64_t time_ns)
         expiries_remove(&store->expiries, (Expiry){*known_ns, order_id, slot});
     record->flags &= (uint16_t)~EXPIRES;
     if (time_ns) {
-        expiries_add(&store->expiries, (Expiry){*known_ns = time_ns, order_id, slot});
+        expiries_add(&store->expiries, (Expiry){ *known_ns = time_ns, order_id, slot});
         record->flags |= EXPIRES;
     }
 }

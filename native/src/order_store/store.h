@@ -36,9 +36,9 @@ enum {
     MATERIALIZED = 64,
     BOOKED_AS_BID = 128,
     BOOKED_HIDDEN = 256,
-    COUNTED = 512,     /* a compact open order whose position holds what is left of it */
-    WITH_TERMS = 1024, /* a compact SpecialOrder, whose `Special` is valid */
-    EXPIRES = 2048,    /* an open order that is in Store.expiries */
+    COUNTED = 512,              /* a compact open order whose position holds what is left of it */
+    WITH_TERMS = 1024,          /* a compact SpecialOrder, whose `Special` is valid */
+    EXPIRES = 2048,             /* an open order that is in Store.expiries */
     OF_FURTHER_ACCOUNT = 32768, /* not of its session's own account: see `mandate_at` */
 };
 

@@ -123,8 +123,9 @@ static void read_numbered(const Store *store, Reader *reader, Command *command, 
     read_memo(reader, command);
     command->has_terms = more > 0;
     if (command->has_terms)
-        command->terms = command->kind == ENTER_NUMBERED_ORDER ? read_whole_terms(reader)
-                                                               : read_terms_change(reader, TERM_SIDE + 1);
+        command->terms = command->kind == ENTER_NUMBERED_ORDER
+                             ? read_whole_terms(reader)
+                             : read_terms_change(reader, TERM_SIDE + 1);
 }
 
 static uint64_t read_unless_unchanged(Reader *reader)

@@ -377,7 +377,8 @@ static bool sweep_plain(Run *run, const Party *incoming, uint32_t limit, size_t 
         if (slot == NO_SLOT || !is_within(price, is_buy, limit) ||
             hidden_is_first(store, slot, first_of_side(store, &pools[true], !is_buy)) ||
             !is_compact(store, slot) || !is_plain_at_rest(&special_at(store, slot)->terms) ||
-            !trades_plainly(store, slot) || is_of_own_group(store, order->session, sweep.terms, slot) ||
+            !trades_plainly(store, slot) ||
+            is_of_own_group(store, order->session, sweep.terms, slot) ||
             !note_quiet_trade(&quiet, price))
             break;
         ok = meet(run, &sweep, slot);

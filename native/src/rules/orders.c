@@ -223,10 +223,9 @@ static bool read_terms(const Run *run, const Command *command, const Checked *ch
     if (command->is_numbered && terms->expire_time_ns &&
         __builtin_add_overflow(terms->expire_time_ns, run->now_ns, &terms->expire_time_ns))
         return false;
-    return terms_pass(terms,
-                      &(Circumstances){command->order_type, command->time_in_force,
-                                       command->quantity, checked->lot_size, checked->tick_size,
-                                       run->now_ns});
+    return terms_pass(terms, &(Circumstances){command->order_type, command->time_in_force,
+                                              command->quantity, checked->lot_size,
+                                              checked->tick_size, run->now_ns});
 }
 
 /* Let the account hold an order that has passed all other checks, and give it its turn. */
@@ -434,10 +433,12 @@ static bool keeps_kind(const Store *store, const Command *command, uint32_t slot
 {
     const Record *order = record_at(store, slot);
     const Terms *before = &special_at(store, slot)->terms;
-    bool keeps_time = command->time_in_force == order->time_in_force ||
-                      (command->time_in_force == SAME_TIME_IN_FORCE && command->kind == REPLACE_ORDER);
+    bool keeps_time =
+        command->time_in_force == order->time_in_force ||
+        (command->time_in_force == SAME_TIME_IN_FORCE && command->kind == REPLACE_ORDER);
     /* A numbered replace has rules of its own for lasting terms. */
-    bool may_last = !command->is_numbered && (order->time_in_force == GTD || !before->expire_time_ns);
+    bool may_last =
+        !command->is_numbered && (order->time_in_force == GTD || !before->expire_time_ns);
     return keeps_time && command->order_type == order->order_type &&
            (order->order_type == LIMIT || is_waiting_stop(store, slot)) &&
            (may_last || !(are_lasting(before) || are_lasting(terms))) &&

@@ -129,9 +129,9 @@ Outcome reject_by_account(Run *run, const Command *command, PyObject *position, 
 {
     if (command->order_type == MARKET) /* it may pass at the best price instead */
         return LEFT_TO_PYTHON;
-    PyObject *answer = PyObject_CallFunction(run->refusal_of_hold, "OOiLLL", run->state, position,
-                                             (int)command->side, (long long)held.shares,
-                                             (long long)held.held_price, (long long)held.worst_price);
+    PyObject *answer = PyObject_CallFunction(
+        run->refusal_of_hold, "OOiLLL", run->state, position, (int)command->side,
+        (long long)held.shares, (long long)held.held_price, (long long)held.worst_price);
     if (answer == NULL)
         return RAISED;
     Outcome outcome = LEFT_TO_PYTHON;
@@ -140,10 +140,10 @@ Outcome reject_by_account(Run *run, const Command *command, PyObject *position, 
     Py_ssize_t found_size, limit_size;
     if (answer != Py_None) {
         if (PyArg_ParseTuple(answer, "is#s#", &reason, &found, &found_size, &limit, &limit_size))
-            outcome = reject(run, command,
-                             (Refusal){reason,
-                                       text_fact((Text){(const uint8_t *)found, (size_t)found_size}),
-                                       text_fact((Text){(const uint8_t *)limit, (size_t)limit_size})});
+            outcome = reject(
+                run, command,
+                (Refusal){reason, text_fact((Text){(const uint8_t *)found, (size_t)found_size}),
+                          text_fact((Text){(const uint8_t *)limit, (size_t)limit_size})});
         else
             outcome = RAISED;
     }
@@ -161,7 +161,9 @@ Outcome refuse_change(Run *run, const Command *command, uint32_t target, Refusal
     use_up(session, command);
     const Record *order = target >= FIRST_SLOT ? record_at(store, target) : NULL;
     uint32_t status = order ? order->status : target == NAMES_NO_ORDER ? REJECTED : target;
-    Text original = order ? name_of_order(store, order) : is_by_id(command) ? no_name : command->original;
+    Text original = order               ? name_of_order(store, order)
+                    : is_by_id(command) ? no_name
+                                        : command->original;
     Text symbol = order ? store->books[order->book]->symbol : command->symbol;
     Text account = order ? mandate_at(store, target)->account : NO_TEXT;
     const Text *memo = memo_of(command);

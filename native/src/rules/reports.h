@@ -135,8 +135,9 @@ static inline void report_canceled(Events *events, const Store *store, uint32_t 
 {
     const Record *order = record_at(store, slot);
     const Terms *lasting = lasting_terms_of(store, slot);
-    uint8_t *at = begin_order_event(events, store, ORDER_CANCELED, slot, name_of_order(store, order),
-                                    0, 3 + fields_of_tail(prevented, lasting), LONGEST_TAIL);
+    uint8_t *at =
+        begin_order_event(events, store, ORDER_CANCELED, slot, name_of_order(store, order), 0,
+                          3 + fields_of_tail(prevented, lasting), LONGEST_TAIL);
     at = write_unsigned(write_str(at, NO_TEXT), leaves_of(order));
     end_event(events, write_tail(write_unsigned(at, (uint64_t)reason), prevented, lasting));
 }
@@ -165,8 +166,9 @@ static inline void report_restated(Events *events, const Store *store, uint32_t 
 {
     const Record *order = record_at(store, slot);
     const Terms *lasting = lasting_terms_of(store, slot);
-    uint8_t *at = begin_order_event(events, store, ORDER_RESTATED, slot, name_of_order(store, order),
-                                    leaves_of(order), 1 + (lasting != NULL), LONGEST_TAIL);
+    uint8_t *at =
+        begin_order_event(events, store, ORDER_RESTATED, slot, name_of_order(store, order),
+                          leaves_of(order), 1 + (lasting != NULL), LONGEST_TAIL);
     at = write_unsigned(at, special_at(store, slot)->shown_qty);
     end_event(events, lasting ? write_terms(at, lasting) : at);
 }
@@ -177,8 +179,9 @@ static inline void report_executed(Events *events, const Store *store, uint32_t 
 {
     const Record *order = record_at(store, slot);
     const Terms *lasting = lasting_terms_of(store, slot);
-    uint8_t *at = begin_order_event(events, store, ORDER_EXECUTED, slot, name_of_order(store, order),
-                                    leaves_of(order), fee ? 6 : 4 + (lasting != NULL), LONGEST_TAIL);
+    uint8_t *at =
+        begin_order_event(events, store, ORDER_EXECUTED, slot, name_of_order(store, order),
+                          leaves_of(order), fee ? 6 : 4 + (lasting != NULL), LONGEST_TAIL);
     at = write_unsigned(at, quantity);
     at = write_unsigned(at, price);
     at = write_unsigned(at, match_number);

@@ -1,6 +1,6 @@
-/* Stop orders that wait. They are Python objects in Listing.stops, which alone knows which of them a
- * trade triggers (matching/stop_orders.py). The core makes a record of one only for the time of the
- * command that enters, changes or cancels it. */
+/* Stop orders that wait. They are Python objects in Listing.stops, which alone knows which of them
+ * a trade triggers (matching/stop_orders.py). The core makes a record of one only for the time of
+ * the command that enters, changes or cancels it. */
 #include "run.h"
 
 /* StopOrders.add or remove. False: Python has raised. */
