@@ -197,7 +197,7 @@ class Store:
         `finish(events, place, session, listing, way)` ends a command after which a meter must be
         read, or its events count against the budget, or other orders of `listing` (else None) may
         take turns. Its events start at `place`.
-        The last one is oms.compiled.refusal_of_hold.
+        The last one is oms.trading.account_checks.refusal_of_hold.
         """
 
     def sweep(

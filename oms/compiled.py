@@ -8,7 +8,6 @@ from typing import Final
 
 from replicated_exchange.matching.types import LIMIT, MARKET, TimeInForce, is_within, opposite_side
 from replicated_exchange.native.events import PackedEvents
-from replicated_exchange.oms.accounts.ledger import Position
 from replicated_exchange.oms.commands import Command, CommandKind
 from replicated_exchange.oms.events import (
     CancelRejected,
@@ -22,9 +21,6 @@ from replicated_exchange.oms.state.compact_books import CompactBook, CompactPool
 from replicated_exchange.oms.state.exchange_state import ExchangeState
 from replicated_exchange.oms.state.order_state import Order, SpecialOrder
 from replicated_exchange.oms.state.trading_state import COLLECTING, Listing
-from replicated_exchange.oms.trading.account_checks import refusal_of_more
-from replicated_exchange.oms.trading.margin_checks import refusal_of_margin
-from replicated_exchange.oms.trading.risk import Refusal
 
 _FREQUENT: Final = (
     *(CommandKind.ENTER_ORDER, CommandKind.REPLACE_ORDER, CommandKind.CANCEL_ORDER),
@@ -75,25 +71,6 @@ def is_ordinary(state: ExchangeState, command: Command, events: list[Event]) -> 
     symbol, order_type, time_in_force = _ASKED(events[0])
     is_collected = state.listings[symbol].trading_state in COLLECTING
     return order_type in (LIMIT, MARKET) and time_in_force in _FREQUENT_TIMES and not is_collected
-
-
-def refusal_of_hold(
-    state: ExchangeState, position: Position, side: int, shares: int, price: int, worst_price: int
-) -> Refusal | None:
-    """Why an account cannot hold a new order at this price. With None, `enter_order` must judge the
-    order: it may pass, or count for a limit on orders, or wait for the cash of another partition.
-    """
-    account, firm = position.account, position.account.firm
-    is_counted_out = (
-        account.order_count >= account.most_orders or firm.order_count >= firm.most_orders
-    )
-    if account.is_paced or is_counted_out or state.partitions.peers:
-        return None
-    refusal = refusal_of_more(state, position, side, shares, shares * price)
-    if refusal is None and account.tracks_margin:
-        loss = shares * position.loss_per_share(worst_price)
-        return refusal_of_margin(state, position, side, shares, shares * price, loss)
-    return refusal
 
 
 def trades_plainly(order: Order) -> bool:

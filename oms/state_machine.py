@@ -15,7 +15,7 @@ from typing import Final
 from replicated_exchange import native
 from replicated_exchange.native.events import PackedEvents, count_of, pack, unpack
 from replicated_exchange.oms.commands import Command, CommandKind, ContinueWork
-from replicated_exchange.oms.compiled import core_bounds, refusal_of_hold
+from replicated_exchange.oms.compiled import core_bounds
 from replicated_exchange.oms.dispatch import Dispatcher
 from replicated_exchange.oms.events import Event
 from replicated_exchange.oms.handlers import (
@@ -43,6 +43,7 @@ from replicated_exchange.oms.state.snapshots.snapshot import (
     snapshot_parts,
 )
 from replicated_exchange.oms.state.trading_state import Listing
+from replicated_exchange.oms.trading.account_checks import refusal_of_hold
 from replicated_exchange.oms.trading.kill_switch import watch_limits
 from replicated_exchange.oms.trading.records import state_opening
 from replicated_exchange.oms.trading.special_trading import SpecialTrading

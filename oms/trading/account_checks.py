@@ -176,6 +176,24 @@ def refusal_of_entry_by_account(
     return None
 
 
+def refusal_of_hold(
+    state: ExchangeState, position: Position, side: int, shares: int, price: int, worst_price: int
+) -> Refusal | None:
+    """`refusal_of_entry_by_account` for the compiled core, which has made no Order. With None,
+    Python must judge the order: it may pass, or count for a limit on orders, or wait for the cash
+    of another partition."""
+    account, firm = position.account, position.account.firm
+    if account.order_count >= account.most_orders or firm.order_count >= firm.most_orders:
+        return None
+    if account.is_paced or state.partitions.peers:
+        return None
+    refusal = refusal_of_more(state, position, side, shares, shares * price)
+    if refusal is None and account.tracks_margin:
+        loss = shares * position.loss_per_share(worst_price)
+        return refusal_of_margin(state, position, side, shares, shares * price, loss)
+    return refusal
+
+
 def _best_price_for(order: Order, listing: Listing) -> int:
     """The price at which a market order can expect to start trading, or 0. Its turn or its auction
     checks all worse prices (oms.trading.holds)."""
