@@ -34,6 +34,7 @@ FILE_NAME: Final = "days.db"
 DAILY_CHECKPOINTS: Final = 35
 """A restore can go back this many dates."""
 LAST_NS: Final = 2**63 - 1
+_WINDOW_BITS_MIN: Final = 9
 _CHUNK_BYTES: Final = 512 << 10
 """A chunk of messages ends with the run that reaches this size."""
 
@@ -276,7 +277,13 @@ def _little_endian(values: array[int]) -> array[int]:
 
 
 def _packed(values: Sequence[int]) -> bytes:
-    return zlib.compress(_little_endian(array("q", values)), 1)
+    """Most chunks of a market with many instruments have a few rows. Preparing zlib's usual tables
+    would take far longer than compressing them."""
+    data = _little_endian(array("q", values)).tobytes()
+    window_bits = min(max(len(data).bit_length(), _WINDOW_BITS_MIN), zlib.MAX_WBITS)
+    memory_level = zlib.DEF_MEM_LEVEL - (zlib.MAX_WBITS - window_bits)
+    stream = zlib.compressobj(1, zlib.DEFLATED, window_bits, memory_level)
+    return stream.compress(data) + stream.flush()
 
 
 def _unpacked(packed: bytes, width: int) -> list[Row]:
