@@ -26,7 +26,7 @@ from replicated_exchange.oms.accounts.limits import (
 )
 from replicated_exchange.oms.accounts.quote_guard import QuoteGuard, QuoteRules, quote_problems
 from replicated_exchange.oms.accounts.statuses import Party
-from replicated_exchange.oms.commands import Command
+from replicated_exchange.oms.commands import Command, QueryAccount, QueryPositions, split_account
 from replicated_exchange.oms.events import BookingReason, Event, EventKind
 from replicated_exchange.oms.handlers.queries import POSITION_UNITS, charge, in_parts
 from replicated_exchange.oms.price import format_amount
@@ -366,11 +366,12 @@ _NOT_COUNTED: Final = False, 0, -1, 0, 0, 0, 0, 0, 0, 0, ()
 
 
 def query_account(state: ExchangeState, command: Command) -> list[Event]:
-    _, owner, msg_seq_num, request_id, *named = command
+    plain, named = split_account(command, QueryAccount._fields)
+    _, owner, msg_seq_num, request_id = plain
     session = state.session_that_asks(owner, msg_seq_num)
     if session is None:
         return []
-    house, name = int(AccountType.HOUSE), "".join(named) or session.account.account
+    house, name = int(AccountType.HOUSE), named or session.account.account
     if not session.trades_for(name):
         head = (int(EventKind.ACCOUNT_REPORTED), owner, request_id, name, "")
         return [(*head, house, int(Status.HALTED), *_NOT_COUNTED)]
@@ -395,11 +396,12 @@ def query_description(state: ExchangeState, command: Command) -> list[Event]:
 
 
 def query_positions(state: ExchangeState, command: Command) -> list[Event]:
-    _, owner, msg_seq_num, request_id, symbol, *named = command
+    plain, account = split_account(command, QueryPositions._fields)
+    _, owner, msg_seq_num, request_id, symbol = plain
     session = state.session_that_asks(owner, msg_seq_num)
     if session is None:
         return []
-    account = "".join(named) or session.account.account
+    account = account or session.account.account
     firm = session.account.firm if session.trades_for(account) else ""
     head = (int(EventKind.POSITION_LISTED), owner, request_id, account, firm)
     if state.ledger is None or not firm:

@@ -12,7 +12,14 @@ from __future__ import annotations
 from typing import Any
 
 from replicated_exchange.matching.types import SALES, SELL
-from replicated_exchange.oms.commands import CHANNEL_BITS, HIGHEST_CHANNEL, Command, CommandKind
+from replicated_exchange.oms.commands import (
+    CHANNEL_BITS,
+    HIGHEST_CHANNEL,
+    CancelOrders,
+    Command,
+    CommandKind,
+    split_account,
+)
 from replicated_exchange.oms.events import CancelReason, Event
 from replicated_exchange.oms.handlers.orders import refusal_of_choice
 from replicated_exchange.oms.handlers.targets import by_id, by_name, by_number
@@ -53,8 +60,8 @@ def close_session(state: ExchangeState, session: Session, command: Command) -> l
 
 
 def cancel_orders(state: ExchangeState, session: Session, command: Command) -> list[Event]:
-    _, _, _, cl_ord_id, symbol, side, *named = command
-    account = "".join(named)
+    plain, account = split_account(command, CancelOrders._fields)
+    _, _, _, cl_ord_id, symbol, side = plain
     refusal = refusal_of_choice(state, symbol, side) or refusal_of_account(session, account)
     if cl_ord_id in session.names or refusal:
         return []

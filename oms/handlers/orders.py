@@ -9,7 +9,13 @@ from __future__ import annotations
 from typing import Any, Final
 
 from replicated_exchange.matching.types import BUY, MARKET, SELL, Executed
-from replicated_exchange.oms.commands import CancelOrder, Command, EnterOrder
+from replicated_exchange.oms.commands import (
+    CancelOrder,
+    CancelOrders,
+    Command,
+    EnterOrder,
+    split_account,
+)
 from replicated_exchange.oms.events import (
     CancelReason,
     CancelRejected,
@@ -316,8 +322,9 @@ def with_memo(events: list[Event], command: Command, memo: bytes) -> list[Event]
 
 
 def cancel_orders(state: ExchangeState, command: Command) -> list[Event]:
-    _, owner, msg_seq_num, cl_ord_id, symbol, side, *named = command
-    session, account = state.session_that_asks(owner, msg_seq_num), "".join(named)
+    plain, account = split_account(command, CancelOrders._fields)
+    _, owner, msg_seq_num, cl_ord_id, symbol, side = plain
+    session = state.session_that_asks(owner, msg_seq_num)
     refusal = refusal_of_choice(state, symbol, side) or refusal_of_one_more(state, owner)
     if session is None:
         refusal = RejectReason.UNKNOWN_SESSION, owner, ""

@@ -13,7 +13,7 @@ from collections.abc import Sequence
 from typing import Any, Final
 
 from replicated_exchange.matching.types import BUY, SELL
-from replicated_exchange.oms.commands import Command
+from replicated_exchange.oms.commands import Command, QueryOrders, split_account
 from replicated_exchange.oms.events import Event, EventKind, TradingState
 from replicated_exchange.oms.state.exchange_state import ExchangeState
 from replicated_exchange.oms.state.order_state import Order
@@ -55,13 +55,13 @@ def query_orders(state: ExchangeState, command: Command) -> list[Event]:
     """Each page counts all matching orders for `total` and `remaining`. With a filter that visits
     all orders of the session. An index would slow every order entry, for a query that is used after
     a disconnect."""
-    _, owner, msg_seq_num, request_id, symbol, side, after_order_id, *named = command
+    plain, account = split_account(command, QueryOrders._fields)
+    _, owner, msg_seq_num, request_id, symbol, side, after_order_id = plain
     session = state.session_that_asks(owner, msg_seq_num)
     if session is None:
         return []
     through = state.last_order_reference_number
     after = min(max(after_order_id, 0), through)
-    account = "".join(named)
     choice = symbol, side, account
     is_valid = side in (0, BUY, SELL) and (not account or session.trades_for(account))
     later = session.count_orders(after, through, *choice) if is_valid else 0

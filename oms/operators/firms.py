@@ -47,16 +47,18 @@ def _move_rows(state: ExchangeState, command: Command) -> Iterator[str]:
 
 
 def _list_text(name: str, accounts: Sequence[str] | int) -> str:
-    count = accounts if isinstance(accounts, int) else len(accounts)
-    if isinstance(accounts, int) or count > 1:
-        return f"apply: {name} trades for {count:,} further accounts"
-    whom = "all accounts of its firm" if tuple(accounts) == ALL_OF_THE_FIRM else "".join(accounts)
-    return f"apply: {name} trades for {whom or 'no further account'}"
+    verb = f"apply: {name} trades for"
+    if isinstance(accounts, int):
+        return table_text(verb, accounts, str)
+    if tuple(accounts) == ALL_OF_THE_FIRM:
+        return f"{verb} all accounts of its firm"
+    rows = [(each,) for each in accounts]
+    return table_text(verb, rows, str) if rows else f"{verb} no further account"
 
 
 def _list_rows(state: ExchangeState, command: Command) -> Iterator[str]:
-    _, name, accounts = command
-    return (f"session {name} for account {each}" for each in accounts if accounts[1:])
+    _, _, accounts = command
+    return (f"account {each}" for each in accounts if accounts[1:])
 
 
 def _only_narrows(state: ExchangeState, command: Command) -> bool:

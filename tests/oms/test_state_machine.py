@@ -43,8 +43,9 @@ def test_a_handler_takes_exactly_the_fields_of_its_command(kind):
     assert len(SAMPLES[kind]) == len(getattr(command_module, words)._fields)
     open_exchange().apply(SAMPLES[kind], 3)
     # Commands to enter and to replace orders may have terms at their end; those to replace and to
-    # cancel one may say its number and a memo.
-    may_end_with = {1: 2, 2: 3, 3: 2, 5: 1, 6: 1, 22: 2, 23: 3, 36: 1, 42: 1, 122: 2}
+    # cancel one may say its number, a memo and its account.
+    may_end_with = {1: 2, 2: 4, 3: 3, 5: 1, 6: 1, 22: 2, 23: 4, 36: 1, 42: 1, 122: 2}
+    may_end_with |= {15: 1, 16: 1, 53: 1, 59: 1}  # one of the session's accounts
     may_end_with |= {60: 2, 61: 1, 170: 1}  # a firm, the end of a key, and the findings seen
     may_end_with |= {10: 1, 27: 1}  # the source of orders
     may_end_with |= {47: 2, 48: 4, 95: 2}  # the reference of a payment, and what follows it
