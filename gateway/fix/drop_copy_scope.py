@@ -12,17 +12,12 @@ from typing import Final
 from replicated_exchange.gateway.fix.session_layer.settings import FixSessionSettings
 from replicated_exchange.oms.accounts.limits import Scope
 from replicated_exchange.oms.events import Event, EventKind, LimitNeared, StatusSet
-from replicated_exchange.oms.events.table import EVENT_TYPES
+from replicated_exchange.oms.events.table import ACCOUNT_AT
 
 NAMES_NOTHING: Final = (
     "names neither firms nor sessions, so it would read the reports of all firms. Set one of the "
     'two keys, or write sessions = ["*"] if that is intended'
 )
-_ACCOUNT: Final = {
-    int(kind): row.tuple_class._fields.index("account")
-    for kind, row in EVENT_TYPES.items()
-    if "account" in row.tuple_class._fields
-}
 
 
 def is_in_scope(event: Event, accounts: Container[str]) -> bool:
@@ -36,7 +31,7 @@ def is_in_scope(event: Event, accounts: Container[str]) -> bool:
     if event[0] == EventKind.LIMIT_NEARED:
         near = LimitNeared(*event)
         return near.scope == Scope.ACCOUNT and near.name in accounts
-    return event[0] in _ACCOUNT and event[_ACCOUNT[event[0]]] in accounts
+    return event[0] in ACCOUNT_AT and event[ACCOUNT_AT[event[0]]] in accounts
 
 
 def unasked_problem(wanted: Mapping[str, FixSessionSettings], earlier: Container[str]) -> str:

@@ -29,7 +29,7 @@ from replicated_exchange.oms.events import (
     OrdStatus,
     RejectReason,
 )
-from replicated_exchange.oms.events.table import EVENT_TYPES, FILLS, ORDER_CHANGES
+from replicated_exchange.oms.events.table import ACCOUNT_AT, EVENT_TYPES, FILLS, ORDER_CHANGES
 from replicated_exchange.oms.linked_orders import Link
 from replicated_exchange.oms.sources import notional_in
 from replicated_exchange.oms.state.users import web_session
@@ -74,11 +74,6 @@ _TERMS: Final = {
     kind: EVENT_TYPES[kind].tuple_class._fields.index("terms") for kind in (*ORDER_EVENTS, LISTED)
 }
 _LINK: Final = {kind: EVENT_TYPES[kind].tuple_class._fields.index("link") for kind in _TERMS}
-_ACCOUNT: Final = {
-    int(kind): row.tuple_class._fields.index("account")
-    for kind, row in EVENT_TYPES.items()
-    if "account" in row.tuple_class._fields
-}
 _MEMO: Final = OrderAccepted._fields.index("memo")
 _PRICE: Final = OrderAccepted._fields.index("price")
 _LAST_QTY: Final = OrderExecuted._fields.index("last_qty")
@@ -256,7 +251,7 @@ class Orders:
         if event[0] == REJECTED and event[_REJECT_REASON] == RejectReason.UNKNOWN_ACCOUNT:
             own = str(OrderRejected(*event).limit)  # stated only by a session with one account
             return own if own in followed else ""
-        name: str = event[_ACCOUNT[event[0]]] if event[0] in _ACCOUNT else ""
+        name: str = event[ACCOUNT_AT[event[0]]] if event[0] in ACCOUNT_AT else ""
         if not name and len(followed) == 1:  # no order of a FIX gateway lacks its account
             (name,) = followed
         return name if name in followed else ""

@@ -135,3 +135,11 @@ def kinds_of(categories: Iterable[Category]) -> frozenset[int]:
 def recorded_types() -> Iterator[EventType]:
     """The rows of the events that a store, an export or a bus may receive."""
     return (row for row in EVENT_TYPES.values() if row.category in RECORDED)
+
+
+ACCOUNT_AT: Final = {
+    int(kind): row.tuple_class._fields.index("account")
+    for kind, row in EVENT_TYPES.items()
+    if "account" in row.tuple_class._fields
+}
+"""By kind: the place of the account in those events that name one."""
