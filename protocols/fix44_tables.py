@@ -2,6 +2,7 @@
 
 The notation is that of protocols/fix_tables.py. Legs and underlyings, which no share has, are left
 out; a message that carries them is rejected. Everything else of the standard's layouts is here.
+Account(1) in OrderMassCancelRequest(q) is an addition, for sessions with several accounts.
 Source: FIX 4.4 with errata of 2003-06-18, volumes 1 to 6.
 """
 
