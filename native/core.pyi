@@ -139,7 +139,7 @@ class Blocks(Sequence[bytes]):
     def __getitem__(self, place: slice, /) -> Blocks: ...
     def append(self, message: bytes, /) -> None: ...
 
-def revalue_account(account: Any, units_each: int, /) -> tuple[int, bool]:
+def revalue_account(account: Any, units_each: int, symbols: set[str] | None, /) -> tuple[int, bool]:
     """As `_revalue_account` in oms/trading/margin_revaluation.py."""
 
 def learn_classes(

@@ -252,7 +252,7 @@ class Rules:
         on an account without a new mark."""
         self.revalues_cheaply = since_8
         """The positions in a revaluation cost what they cost in the compiled core, unless their
-        account has a limit on its loss or the day ends."""
+        account has a limit on its loss or the day ends. Those without a new mark cost nothing."""
         self.drains_lines = since_6
         """Waiting commands follow the command that lets them go ahead, and count by their cost.
         A paused session leaves the lines of instruments."""

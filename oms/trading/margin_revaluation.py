@@ -166,6 +166,7 @@ def _sweep_some(state: ExchangeState, ledger: Ledger, room: int) -> bool:
     place, units = sweep.next_account, 0
     skips = state.rules.ticks_skip_the_unchanged and not sweep.closes
     symbols = ledger.swept_symbols() if skips else None
+    only = symbols if state.rules.revalues_cheaply else None
     while place < len(roster) and units < room:
         account = roster[place]
         place += 1
@@ -174,7 +175,7 @@ def _sweep_some(state: ExchangeState, ledger: Ledger, room: int) -> bool:
         if symbols is not None and account.positions.keys().isdisjoint(symbols):
             continue
         units_before = units
-        more_units, has_changed = _revalue_account(state, account)
+        more_units, has_changed = _revalue_account(state, account, only)
         if state.rules.revalues_cheaply and not (sweep.closes or account.has_loss_limit):
             more_units = -(-more_units // _SPEED_OF_THE_CORE)
         units += more_units
@@ -200,19 +201,25 @@ def _sweep_some(state: ExchangeState, ledger: Ledger, room: int) -> bool:
     return True
 
 
-def _revalue_account(state: ExchangeState, account: AccountState) -> tuple[int, bool]:
+def _revalue_account(
+    state: ExchangeState, account: AccountState, symbols: set[str] | None
+) -> tuple[int, bool]:
     """Revalue the positions that are behind. Return the units of that, and whether any of these
-    positions is not empty."""
+    positions is not empty. With `symbols`, which include all instruments that are behind, the other
+    positions are not read and cost nothing."""
     if state.store is not None:
-        return native.core.revalue_account(account, _units_each(account))
+        return native.core.revalue_account(account, _units_each(account), symbols)
     units, has_changed = 0, False
-    for position in account.positions.values():
-        is_behind = position.security.before is not None
-        if is_behind:
-            position.revalue()
-        if position.quantity or not position.is_empty:
-            units += position_units(position) if is_behind else 1
-            has_changed |= is_behind
+    for symbol, position in account.positions.items():
+        if symbols is not None and symbol not in symbols:
+            continue
+        if position.security.before is None:
+            units += symbols is None and not position.is_empty
+            continue
+        position.revalue()
+        if not position.is_empty:
+            units += position_units(position)
+            has_changed = True
     return units, has_changed
 
 

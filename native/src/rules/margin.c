@@ -362,56 +362,57 @@ static bool is_empty(PyObject *position)
 /* An account's positions lie all over the memory, so they are fetched some steps ahead. */
 enum { POSITIONS_AHEAD = 8, CACHE_LINE = 64 };
 
-static void prefetch_position(PyObject *positions, Py_ssize_t *at)
+static bool is_behind(PyObject *position)
 {
-    PyObject *position;
-    if (!PyDict_Next(positions, at, NULL, &position))
-        return;
-    for (Py_ssize_t offset = 0; offset < layout.Position->tp_basicsize; offset += CACHE_LINE)
-        prefetch((char *)position + offset);
+    return FIELD(FIELD(position, Position, security), Security, before) != Py_None;
 }
 
-static void prefetch_if_behind(PyObject *positions, Py_ssize_t *at)
+static void prefetch_ahead(PyObject *const *positions, Py_ssize_t at, Py_ssize_t count)
 {
-    PyObject *position;
-    if (!PyDict_Next(positions, at, NULL, &position))
-        return;
-    prefetch(FIELD(position, Position, quantity));
-    if (FIELD(FIELD(position, Position, security), Security, before) != Py_None) {
-        prefetch(FIELD(position, Position, counted_prices));
-        prefetch(FIELD(position, Position, maintenance));
-        prefetch_margin(position);
+    Py_ssize_t far = at + POSITIONS_AHEAD, near = at + POSITIONS_AHEAD / 2;
+    for (Py_ssize_t i = 0; far < count && i < layout.Position->tp_basicsize; i += CACHE_LINE)
+        prefetch((char *)positions[far] + i);
+    if (near >= 0 && near < count) {
+        prefetch(FIELD(positions[near], Position, quantity));
+        prefetch(FIELD(positions[near], Position, counted_prices));
+        prefetch(FIELD(positions[near], Position, maintenance));
+        prefetch_margin(positions[near]);
     }
 }
 
 PyObject *revalue_account(PyObject *Py_UNUSED(module), PyObject *args)
 {
-    PyObject *account, *position;
-    Py_ssize_t units_each, units = 0, far = 0, near = 0;
-    if (!PyArg_ParseTuple(args, "O!n", layout.AccountState, &account, &units_each))
+    PyObject *account, *symbols, *symbol, *position;
+    Py_ssize_t units_each, units = 0, count = 0;
+    if (!PyArg_ParseTuple(args, "O!nO", layout.AccountState, &account, &units_each, &symbols))
         return NULL;
-    PyObject *positions = FIELD(account, AccountState, positions);
-    bool has_changed = false;
-    for (int i = 0; i < POSITIONS_AHEAD; i++)
-        prefetch_position(positions, &far);
-    for (int i = 0; i < POSITIONS_AHEAD / 2; i++)
-        prefetch_if_behind(positions, &near);
-    for (Py_ssize_t at = 0; PyDict_Next(positions, &at, NULL, &position);) {
-        prefetch_position(positions, &far);
-        prefetch_if_behind(positions, &near);
-        if (FIELD(FIELD(position, Position, security), Security, before) == Py_None) {
-            units += !is_empty(position);
+    if (symbols != Py_None && !PySet_Check(symbols))
+        return BROKEN("the symbols are no set");
+    PyObject *all = FIELD(account, AccountState, positions);
+    PyObject **positions = allocated(PyMem_New(PyObject *, PyDict_GET_SIZE(all)));
+    for (Py_ssize_t at = 0; PyDict_Next(all, &at, &symbol, &position);) {
+        if (symbols == Py_None || PySet_Contains(symbols, symbol) == 1)
+            positions[count++] = position;
+    }
+    bool has_changed = false, is_done = true;
+    for (Py_ssize_t at = -POSITIONS_AHEAD; at < 0; at++)
+        prefetch_ahead(positions, at, count);
+    for (Py_ssize_t at = 0; is_done && at < count; at++) {
+        prefetch_ahead(positions, at, count);
+        position = positions[at];
+        if (!is_behind(position)) {
+            units += symbols == Py_None && !is_empty(position);
             continue;
         }
         PyObject *prices = worst_prices(position);
-        if (prices == NULL || !revalue(position, prices))
-            return NULL;
-        if (!is_empty(position)) {
+        is_done = prices != NULL && revalue(position, prices);
+        if (is_done && !is_empty(position)) {
             units += units_each + PyDict_GET_SIZE(prices);
             has_changed = true;
         }
     }
-    return Py_BuildValue("nO", units, has_changed ? Py_True : Py_False);
+    PyMem_Free(positions);
+    return is_done ? Py_BuildValue("nO", units, has_changed ? Py_True : Py_False) : NULL;
 }
 
 void prefetch_margin(PyObject *position)

@@ -34,7 +34,7 @@ bool update_margin(PyObject *position);
 /* update_margin, if only the open orders have changed. */
 bool update_need(PyObject *position);
 
-/* revalue_account(account, units of a position): _revalue_account in
+/* revalue_account(account, units of a position, symbols): _revalue_account in
  * oms/trading/margin_revaluation.py */
 PyObject *revalue_account(PyObject *module, PyObject *args);
 
