@@ -79,6 +79,12 @@ def record_history(
     The times are the latest one so far, the one at which to stop, the one of timestamp 0, and the
     least timestamp."""
 
+def places_by_rank(entries: list[Any], /) -> list[int] | None:
+    """surveillance.memory._places_by_rank for activities or pairs; None for other entries."""
+
+def count_past_orders(activities: list[Any], /) -> int:
+    """surveillance.memory._past_orders."""
+
 def replay_book(
     levels: bytes, entries: bytes, first_seq: int, start_ns: int, last_ns: int, shown: int, /
 ) -> tuple[bytes, bytes, bytes, bytes] | None:

@@ -41,6 +41,8 @@ static PyModuleDef definition = {
             {"make_piece", make_piece, METH_VARARGS, NULL},
             {"kinds_in", kinds_in, METH_VARARGS, NULL},
             {"record_history", record_history, METH_VARARGS, NULL},
+            {"places_by_rank", places_by_rank, METH_O, NULL},
+            {"count_past_orders", count_past_orders, METH_O, NULL},
             {"replay_book", replay_book, METH_VARARGS, NULL},
             {"read_piece", read_piece, METH_VARARGS, NULL},
             {"count_business", count_business, METH_VARARGS, NULL},

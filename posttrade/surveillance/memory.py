@@ -7,12 +7,13 @@ entry for each account or instrument of the exchange, and need no limit.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from itertools import chain, islice, takewhile
 from operator import attrgetter
 from typing import Any, Final, NamedTuple, TypeVar
 
+from replicated_exchange import native
 from replicated_exchange.posttrade.surveillance.alerts import Step
 from replicated_exchange.posttrade.surveillance.books import REPLAYED_MAX, Book
 from replicated_exchange.posttrade.surveillance.facts import Activity, Instrument, Placed
@@ -25,7 +26,6 @@ from replicated_exchange.posttrade.surveillance.rules.habits import Hint
 from replicated_exchange.posttrade.surveillance.rules.pairs import Pair
 
 NEVER: Final = 1 << 63
-_PAST: Final = attrgetter("fills", "pulled", "withdrawn")
 
 _Key = TypeVar("_Key")
 _Value = TypeVar("_Value")
@@ -126,7 +126,7 @@ class Memory:
             "journal": sum(each.book.entries for each in instruments),
             "orders": len(self.orders),
             "activities": sum(len(each.activities) for each in instruments),
-            "past_orders": _past_orders(self.activities()),
+            "past_orders": _past_orders(list(self.activities())),
             "positions": sum(len(each.positions) for each in instruments),
             "pairs": len(self.pairs),
             "purses": len(self.purses),
@@ -201,8 +201,9 @@ class Memory:
         self, table: dict[_Key, _Value], limit: int, rank: Callable[[_Value], int]
     ) -> None:
         if excess := self._excess(len(table), limit):
-            for key, _ in sorted(table.items(), key=lambda item: rank(item[1]))[:excess]:
-                del table[key]
+            keys = list(table)
+            for place in _places_by_rank(list(table.values()), rank)[:excess]:
+                del table[keys[place]]
 
     def _cut_journals(self, limit: int) -> None:
         """Quiet instruments keep their journals, and the busy ones share the rest."""
@@ -215,15 +216,13 @@ class Memory:
         activities = list(self.activities())
         if len(activities) <= limits.activities and _past_orders(activities) <= limits.past_orders:
             return
-        by_age = sorted(activities, key=attrgetter("first_seq"))
-        excess = self._excess(len(by_age), limits.activities)
-        for activity in by_age[:excess]:
+        by_age = map(activities.__getitem__, _places_by_rank(activities, attrgetter("first_seq")))
+        for activity in islice(by_age, self._excess(len(activities), limits.activities)):
             for order in list(activity.resting.values()):
                 self.drop_order(order)
             activity.forget_past_orders()
             del self.instruments[activity.symbol].activities[activity.party]
-        del by_age[:excess]
-        excess = self._excess(_past_orders(by_age), limits.past_orders)
+        excess = self._excess(_past_orders(activities), limits.past_orders)
         for activity in by_age:
             if excess <= 0:
                 break
@@ -240,9 +239,16 @@ class Memory:
             del self.instruments[symbol].positions[account]
 
 
-def _past_orders(activities: Iterable[Activity]) -> int:
-    """Their fills and removed orders. A cut counts them all, so no step runs in Python."""
-    return sum(map(len, chain.from_iterable(map(_PAST, activities))))
+def _places_by_rank(entries: list[_Value], rank: Callable[[_Value], int]) -> list[int]:
+    """The lowest rank comes first. The core knows the ranks of activities and of pairs."""
+    places = native.core.places_by_rank(entries) if native.IS_COMPILED else None
+    return places or sorted(range(len(entries)), key=lambda place: rank(entries[place]))
+
+
+def _past_orders(activities: list[Activity]) -> int:
+    if native.IS_COMPILED:
+        return native.core.count_past_orders(activities)
+    return sum(len(each.fills) + len(each.pulled) + len(each.withdrawn) for each in activities)
 
 
 def _rank_of_pair(pair: Pair) -> int:

@@ -1,6 +1,7 @@
 """Surveillance with packed events, which the core takes, beside its reference in Python."""
 
 from bench.surveillance import packed
+from replicated_exchange import native
 from replicated_exchange.posttrade.surveillance import checkpoints
 from replicated_exchange.posttrade.surveillance.memory import Limits
 from replicated_exchange.posttrade.surveillance.monitor import Monitor
@@ -52,7 +53,11 @@ class Twins:
 
     def take(self, time_ns, events):
         self.events += len(events)
-        self.reference.take(time_ns, events)
+        was_compiled, native.IS_COMPILED = native.IS_COMPILED, False  # also for its cuts
+        try:
+            self.reference.take(time_ns, events)
+        finally:
+            native.IS_COMPILED = was_compiled
         self.compiled.take(time_ns, packed(events))
 
     def check(self):

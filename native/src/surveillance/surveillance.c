@@ -105,7 +105,7 @@ PyObject *int_of_amount(wide amount)
 
 PyObject *str_of_name(Text name)
 {
-    static PyObject *recent[4096];
+    static PyObject *recent[1 << 14];
     PyObject **str = &recent[name_hash(name) % Py_ARRAY_LENGTH(recent)];
     if (!*str || !texts_equal(name, (Text){PyUnicode_DATA(*str), PyUnicode_GET_LENGTH(*str)}))
         Py_XSETREF(*str, allocated(new_str(name)));

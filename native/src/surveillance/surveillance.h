@@ -11,6 +11,7 @@
  *   orders.c        entries, cancels and replaces
  *   trades.c        executions, and who trades with whom
  *   screens.c       whether a rule needs to be asked
+ *   cuts.c          the passes over a table that has reached its limit
  *   replay.c        the recent past of a book, for an alert
  */
 #pragma once
@@ -42,7 +43,7 @@
     X(Activity, fleeting) X(Activity, made) X(Activity, messages) X(Activity, party)               \
     X(Activity, pulled) X(Activity, removed) X(Activity, resting) X(Activity, second)              \
     X(Activity, shown) X(Activity, since_seq) X(Activity, symbol) X(Activity, taken)               \
-    X(Activity, traded)                                                                            \
+    X(Activity, traded) X(Activity, withdrawn)                                                     \
     X(Placed, account) X(Placed, activity) X(Placed, event_seq) X(Placed, executed)                \
     X(Placed, improves) X(Placed, is_buy) X(Placed, is_own) X(Placed, order_id) X(Placed, price)   \
     X(Placed, pull) X(Placed, pulled) X(Placed, shown) X(Placed, size) X(Placed, time_ns)          \
@@ -59,6 +60,7 @@
     X(Purse, traded)
 
 #define WATCH_TUPLE_FIELDS(X)                                                                      \
+    X(Trade, event_seq)                                                                            \
     X(Trade, first_buys) X(Trade, price) X(Trade, quantity) X(Trade, time_ns)                      \
     X(Parameters, front_running) X(Parameters, layering) X(Parameters, one_sided_losses)           \
     X(Parameters, quote_stuffing) X(Parameters, ramping) X(Parameters, spoofing)                   \
@@ -94,6 +96,8 @@ extern Learned learned;
 
 PyObject *learn_surveillance(PyObject *module, PyObject *args, PyObject *keywords);
 PyObject *watch_events(PyObject *module, PyObject *args);
+PyObject *places_by_rank(PyObject *module, PyObject *entries);
+PyObject *count_past_orders(PyObject *module, PyObject *activities);
 PyObject *replay_book(PyObject *module, PyObject *args);
 
 /* One call of `watch_events`. After an exception the event runs to its end without calls of Python,
