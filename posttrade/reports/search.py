@@ -249,6 +249,7 @@ def _duplicates(
     where = Where().add(days).one_of("first_cl_ord_id", names)
     where.equal(session=session, reason=int(RejectReason.DUPLICATE_CL_ORD_ID)).add("order_id < 0")
     where.add("event_seq > ? AND event_seq < ?", steps[0]["event_seq"], end_seq)
+    where.add(store.in_ranges_between(steps[0]["event_seq"], end_seq))
     sql = f"SELECT event_seq, time_ns, reason FROM orders WHERE {where} LIMIT {_KEYS_PER_QUERY}"
     found = []
     for seq, time_ns, reason in store.rows(sql, where.parameters):

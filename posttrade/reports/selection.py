@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Collection
 from functools import cached_property
 from typing import Final, NamedTuple
@@ -9,7 +10,7 @@ from typing import Final, NamedTuple
 from replicated_exchange.matching.types import Side
 from replicated_exchange.posttrade.missed_events import Missed, touching
 from replicated_exchange.posttrade.store.database import Database, StoreState
-from replicated_exchange.posttrade.store.schema import Dialect
+from replicated_exchange.posttrade.store.schema import RANGE, RANGE_EVENTS, Dialect
 from replicated_exchange.posttrade.store.values import storable
 from replicated_exchange.posttrade.store.zones import calendar_in
 
@@ -84,6 +85,7 @@ class Store:
         self.day_of = self.calendar.date_of
         """The value of the column `day` at a time."""
         self._has_partitions = database.dialect is Dialect.POSTGRES
+        self._ranges_of_names: dict[str, tuple[dict[int, list[int]], list[int]]] = {}
 
     def days(self, from_ns: int, to_ns: int) -> list[int]:
         """The days that may have rows of this period, the oldest first."""
@@ -139,6 +141,31 @@ class Store:
         to skip partitions. In SQLite it would only make a worse index look better."""
         return f"{column} {comparison} {day:d}" if self._has_partitions else "1 = 1"
 
+    def in_ranges_between(self, first_seq: int, last_seq: int) -> str:
+        """A condition with which a search for client order IDs visits only the ranges of these
+        events (RANGED_INDEXES in store/schema.py)."""
+        last = min(last_seq, self.state.event_seq) // RANGE_EVENTS
+        numbers = range(first_seq // RANGE_EVENTS, last + 1)
+        return "1 = 1" if self._has_partitions else among(RANGE, numbers)
+
+    def in_ranges_with(self, name: str, day: int) -> tuple[str, str]:
+        """The same for the orders of a day that were entered with this ID, and for the replaces
+        that have given it. A report of many days thus searches all ranges only once."""
+        if self._has_partitions:
+            return "1 = 1", "1 = 1"
+        if name not in self._ranges_of_names:
+            entered = f"SELECT DISTINCT day, {RANGE} FROM orders WHERE first_cl_ord_id = ?"
+            given = f"SELECT DISTINCT {RANGE} FROM order_events WHERE kind = 4 AND cl_ord_id = ?"
+            by_day = defaultdict[int, list[int]](list)
+            for its_day, number in self.rows(entered, (storable(name),)):
+                by_day[its_day].append(number)
+            self._ranges_of_names[name] = (
+                by_day,
+                [n for (n,) in self.rows(given, (storable(name),))],
+            )
+        of_days, of_replaces = self._ranges_of_names[name]
+        return among(RANGE, of_days[day]), among(RANGE, of_replaces)
+
     def only_account_of(self, session: str) -> str:
         """The indexes are by account. "" if the session has had several, or if they are unknown."""
         sql = "SELECT 1 FROM mandates WHERE session = ? LIMIT 1"
@@ -179,10 +206,12 @@ def of_orders(store: Store, selection: Selection, day: int) -> Where:
         # The others were entered before the store's first event.
         where.add("(is_whole = 1 OR event_seq >= ?)", store.first_gap_seq)
     if selection.name:
+        of_entries, of_replaces = store.in_ranges_with(selection.name, day)
         # The index of the later names has only the events of this kind.
         where.add(
             "order_id IN (SELECT order_id FROM orders WHERE day = ? AND first_cl_ord_id = ? "
-            "UNION SELECT order_id FROM order_events WHERE kind = 4 AND cl_ord_id = ?)",
+            f"AND {of_entries} UNION SELECT order_id FROM order_events WHERE kind = 4 "
+            f"AND cl_ord_id = ? AND {of_replaces})",
             *(day, selection.name, selection.name),
         )
     return where

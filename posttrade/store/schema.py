@@ -248,14 +248,14 @@ def create_table(table: Table, dialect: Dialect) -> Iterator[str]:
 
 RANGE_EVENTS: Final = 1 << 18
 """The events in one range of an index of client order IDs."""
+RANGE: Final = f"event_seq / {RANGE_EVENTS}"
+"""The SQL for the number of a row's range."""
 RANGED_INDEXES: Final = {
     "orders_by_day_first_cl_ord_id": (
-        "orders_by_day_part_first_cl_ord_id ON orders "
-        f"(event_seq / {RANGE_EVENTS}, first_cl_ord_id, day)"
+        f"orders_by_day_part_first_cl_ord_id ON orders ({RANGE}, first_cl_ord_id, day)"
     ),
     "order_events_by_cl_ord_id": (
-        "order_events_by_day_part_cl_ord_id ON order_events "
-        f"(event_seq / {RANGE_EVENTS}, cl_ord_id) WHERE kind = 4"
+        f"order_events_by_day_part_cl_ord_id ON order_events ({RANGE}, cl_ord_id) WHERE kind = 4"
     ),
 }
 """The indexes that SQLite has in place of those with these names. They belong to no version, and

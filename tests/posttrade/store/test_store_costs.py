@@ -18,6 +18,7 @@ from replicated_exchange.posttrade.clearing import ledger, trades
 from replicated_exchange.posttrade.clearing.house import KINDS, ClearingHouse
 from replicated_exchange.posttrade.ledger import reading, saving
 from replicated_exchange.posttrade.ledger import writer as ledger_writer
+from replicated_exchange.posttrade.reports.selection import Selection, Store, of_orders
 from replicated_exchange.posttrade.store import schema, upkeep
 from replicated_exchange.posttrade.store.connect import connect, read_store
 from replicated_exchange.posttrade.store.database import StoreState
@@ -88,6 +89,23 @@ def test_a_write_of_random_names_changes_no_more_pages_in_a_large_store(in_sqlit
         return pages
 
     assert pages_of_a_write(20_300) < 1.5 * pages_of_a_write(1_300)
+
+
+def test_a_report_for_a_name_searches_all_ranges_only_once(in_sqlite):
+    location, days, steps = in_sqlite(), range(100), count()
+    with prepared(location) as database:
+        for table in schema.ORDERS, schema.ORDER_EVENTS:
+            database.insert(table, named_rows(table, range(0, 1_000 * len(days), 250)))
+        database.execute("UPDATE orders SET first_cl_ord_id = 'x' WHERE order_id IN (7500, 9000)")
+        database.execute("UPDATE order_events SET cl_ord_id = 'x' WHERE order_id = 50250")
+    with read_store(location) as database:
+        store, found = Store(database), []
+        database._db.set_progress_handler(lambda: next(steps) < 0, 1)
+        for day in days:
+            where = of_orders(store, Selection(name="x"), day)
+            found += store.rows(f"SELECT order_id FROM orders WHERE {where}", where.parameters)
+    assert found == [(7_500,), (9_000,), (50_250,)]
+    assert next(steps) < 150 * len(days)
 
 
 def test_the_store_of_a_release_gets_its_ranges_at_the_first_start(in_sqlite):
