@@ -60,13 +60,14 @@ def query_orders(state: ExchangeState, command: Command) -> list[Event]:
     session = state.session_that_asks(owner, msg_seq_num)
     if session is None:
         return []
+    account = session.only(account)  # a session with one account is free to send any Account(1)
     through = state.last_order_reference_number
     after = min(max(after_order_id, 0), through)
     choice = symbol, side, account
     is_valid = side in (0, BUY, SELL) and (not account or session.trades_for(account))
     later = session.count_orders(after, through, *choice) if is_valid else 0
     listed = min(later, ORDERS_PER_PAGE)
-    visits = len(session.open_orders) if symbol or side or session.only(account) else 0
+    visits = len(session.open_orders) if symbol or side or account else 0
     charge(state, visits // VISITS_PER_UNIT)
     if not listed:
         foreign = "" if session.trades_for(account) else account
