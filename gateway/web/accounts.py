@@ -19,7 +19,7 @@ from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.reader import Position
 from replicated_exchange.cluster.server.failures import report_failure
 from replicated_exchange.gateway.http.user_directory import UserDirectory
-from replicated_exchange.gateway.web.catch_up import catch_up
+from replicated_exchange.gateway.web.catch_up import catch_up, wait_for_upgrade
 from replicated_exchange.gateway.web.order_entry import (
     PATIENCE_S,
     NotKnown,
@@ -56,6 +56,7 @@ class Accounts:
         self._web_sessions = {ALL_WEB_SESSIONS: None}
         self._learning: dict[str, asyncio.Task[None]] = {}
         self._upgrading: asyncio.Task[None] | None = None
+        self._marking: asyncio.Task[None] | None = None
         self._turns = asyncio.Semaphore(_ASKED_TOGETHER)
         entry.on_event[EventKind.ACCOUNT_DESCRIBED] = self._on_description
         users.on_change.append(self._on_users)
@@ -66,6 +67,9 @@ class Accounts:
         end, cluster = await self._read_sessions(), self._entry.cluster
         cluster.begin_at(await catch_up(self._journal, cluster, self._sessions(), end) + 1)
         self._follow()
+        if self._journal.awaits_upgrade and self._marking is None:
+            self._marking = asyncio.create_task(wait_for_upgrade(self._journal, cluster))
+            self._marking.add_done_callback(report_failure)
 
     def use(self, name: str) -> None:
         """A user of this account has sent a request: ask for whatever the gateway lacks of it."""
@@ -91,7 +95,7 @@ class Accounts:
 
     def close(self) -> None:
         """Stop asking."""
-        for task in filter(None, (*self._learning.values(), self._upgrading)):
+        for task in filter(None, (*self._learning.values(), self._upgrading, self._marking)):
             task.cancel()
 
     # --- the sessions that are followed ---

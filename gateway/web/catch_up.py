@@ -6,7 +6,8 @@ and accounts.py compares its open orders with those of the exchange.
 
 from __future__ import annotations
 
-from contextlib import aclosing
+import asyncio
+from contextlib import aclosing, suppress
 from typing import Final
 
 from replicated_exchange.cluster.client import ClusterClient
@@ -15,10 +16,13 @@ from replicated_exchange.cluster.errors import ClientRefused
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.reader import EventReader
 from replicated_exchange.gateway.web.journal import Journal
+from replicated_exchange.gateway.web.journal_names import SINCE_RULES
 from replicated_exchange.oms.events.table import Category
+from replicated_exchange.oms.queries import catalog
 
 _OLD_ROWS_TOGETHER: Final = 20_000
 _PROGRESS_S: Final = 5.0
+UPGRADE_POLL_S = 10.0
 
 logger = system.logger(__name__)
 
@@ -54,6 +58,18 @@ async def catch_up(
             journal.passed(end.number)
             journal.drop_old_events()
             return journal.last_seq
+
+
+async def wait_for_upgrade(journal: Journal, cluster: ClusterClient) -> None:
+    """Mark a journal of an earlier release when the exchange can no longer go back to that."""
+    while True:
+        with suppress(TimeoutError, ValueError):
+            status = await catalog.STATUS.query(cluster.query)
+            if status.get("active_rules", 0) >= SINCE_RULES:
+                break
+        await asyncio.tasks.sleep(UPGRADE_POLL_S)
+    journal.note_upgrade()
+    logger.info("the next start of this gateway converts the index of names in %s", journal.path)
 
 
 async def _take_old_rows(journal: Journal, first_seq: int) -> None:

@@ -33,6 +33,7 @@ from replicated_exchange.cluster.storage.database import (
     statement_remedy,
     stop_process,
 )
+from replicated_exchange.gateway.web import journal_names
 from replicated_exchange.gateway.web import journal_queries as queries
 from replicated_exchange.gateway.web import journal_statements as statements
 from replicated_exchange.gateway.web import journal_tables as tables
@@ -104,7 +105,9 @@ class Journal:
         """The fact FIRST_SEQ, which the writer changes, and when to read it again."""
         try:
             with noting_damage(path):
-                connection = open_database(path, tables.MIGRATIONS)
+                connection = tables.open_journal(path)
+                self.awaits_upgrade = not journal_names.exists(connection)
+                """The file has a format that an earlier release can use too."""
                 self._facts = tables.common_facts(connection)
                 self._writer = Writer(connection, self._store, interval_s=WRITE_INTERVAL_S)
         except NewerFormat as error:
@@ -321,6 +324,11 @@ class Journal:
             await self._writer.written()
             self.on_time()
         self.forget_idle()
+
+    def note_upgrade(self) -> None:
+        """No earlier release will use the file again, so the next start may convert it."""
+        self._set(tables.IS_UPGRADED, 1)
+        self.passed(self.last_seq)
 
     # --- a journal of version 1 ---
 

@@ -12,6 +12,7 @@ from typing import Final, Generic, NamedTuple, TypeVar
 from msgspec import Struct
 
 from replicated_exchange.cluster.machine import system
+from replicated_exchange.gateway.web import journal_names as names
 from replicated_exchange.gateway.web.journal_statements import read_head
 from replicated_exchange.gateway.web.journal_tables import (
     ALL_SYMBOLS,
@@ -166,12 +167,9 @@ def version(connection: sqlite3.Connection, number: int) -> Order | None:
 
 def use_of_name(connection: sqlite3.Connection, account: str, name: str) -> Use | None:
     """The latest use of a name, on any day."""
-    found = connection.execute(
-        "SELECT sequence, key, version, time_ns, event FROM events INDEXED BY events_by_name "
-        "WHERE account = ? AND name = ? ORDER BY sequence DESC LIMIT 1",
-        (account, name),
-    ).fetchone()
-    return None if found is None else Use._make((*found[:-1], event_in(found[-1])))
+    for *head, event in names.uses(connection, account, name, limit=1):
+        return Use._make((*head, event_in(event)))
+    return None
 
 
 def time_of(connection: sqlite3.Connection, seq: int, *, is_fill: bool) -> int:
@@ -217,12 +215,8 @@ def updates(
 def not_canceled(connection: sqlite3.Connection, account: str, seq: int) -> list[Order]:
     """The orders of the web session that were open at event `seq`, and whose pending cancel has not
     ended them: they are still open, or their children have filled them."""
-    found = connection.execute(
-        "SELECT event FROM events INDEXED BY events_by_name "
-        "WHERE account = ? AND name = ? ORDER BY sequence DESC LIMIT ?",
-        (account, PENDING_CANCEL, _PENDING_CANCELS_MAX),
-    )
-    keys = sorted({CancelPending(*event_in(event)).order_id for (event,) in found})
+    found = names.uses(connection, account, PENDING_CANCEL, _PENDING_CANCELS_MAX)
+    keys = sorted({CancelPending(*event_in(event)).order_id for *_, event in found})
     return [
         each
         for key in keys

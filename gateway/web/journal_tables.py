@@ -9,6 +9,8 @@ from __future__ import annotations
 import sqlite3
 from collections import Counter
 from collections.abc import Iterator
+from contextlib import closing
+from pathlib import Path
 from typing import Any, Final, NamedTuple, TypeAlias
 
 import msgspec
@@ -16,9 +18,12 @@ import msgspec
 from replicated_exchange.cluster.storage.database import (
     Migration,
     insert_rows,
+    open_database,
+    open_to_read,
     stored_position,
     version_of,
 )
+from replicated_exchange.gateway.web import journal_names as names
 from replicated_exchange.gateway.web import journal_statements as statements
 from replicated_exchange.gateway.web.journal_statements import Posted
 from replicated_exchange.gateway.web.orders import BUSTED, LISTED, Change, Order
@@ -105,6 +110,7 @@ class NamedAnswer(NamedTuple):
 
 Row: TypeAlias = Change | Posted | NamedAnswer | Fact
 _Counts: TypeAlias = Counter[tuple[str, str, int]]
+_Named: TypeAlias = list[tuple[int, str, str]]
 
 PENDING_CANCEL: Final = "\x01"
 """The name under which each CancelPending of a web session is kept. No request can have it."""
@@ -121,6 +127,10 @@ SKIPPED_NS: Final = "skipped_ns"
 """The time at which the gateway has last skipped events that the nodes no longer had."""
 DROPPED_SEQ: Final = "dropped_seq"
 """The events before this one have passed web.kept_days."""
+NAME_COUNT: Final = "name_count"
+"""How many names the index of journal_names.py has taken."""
+IS_UPGRADED: Final = "is_upgraded"
+"""The exchange can no longer go back to a release that needs a journal of version 3."""
 LISTED_SEQ: Final = "listed "
 """With the name of an account: Account.listed_seq. Earlier releases have 1 there."""
 LISTED_NS: Final = "listed_ns "
@@ -166,7 +176,23 @@ def _set_old_rows_aside(connection: sqlite3.Connection) -> None:
         connection.execute(statement)
 
 
-MIGRATIONS: Final[tuple[Migration, ...]] = (_FIRST_RELEASE, _set_old_rows_aside, statements.TABLES)
+MIGRATIONS: Final[tuple[Migration, ...]] = (
+    _FIRST_RELEASE,
+    _set_old_rows_aside,
+    statements.TABLES,
+    names.create,
+)
+
+
+def open_journal(path: Path) -> sqlite3.Connection:
+    """As `open_database`. A file of version 3 is converted only once it has IS_UPGRADED."""
+    migrations = MIGRATIONS
+    if path.exists():
+        with closing(open_to_read(path)) as file:
+            (version,) = file.execute("PRAGMA user_version").fetchone()
+            if version == names.VERSION - 1 and not read_fact(file, IS_UPGRADED):
+                migrations = MIGRATIONS[:version]
+    return open_database(path, migrations)
 
 
 def read_fact(connection: sqlite3.Connection, name: str) -> int:
@@ -206,7 +232,8 @@ def store(connection: sqlite3.Connection, rows: list[Row]) -> None:
     """Write rows. Of several states of one order only the last one is written."""
     changes = [row for row in rows if type(row) is Change]
     counts: _Counts = Counter()
-    insert_rows(connection, "INSERT INTO events VALUES {}", _event_rows(changes))
+    named: _Named = []
+    insert_rows(connection, "INSERT INTO events VALUES {}", _event_rows(changes, named))
     _store_orders(connection, changes, counts)
     for change in changes:
         if change.fill_ns:
@@ -224,6 +251,7 @@ def store(connection: sqlite3.Connection, rows: list[Row]) -> None:
         if type(row) is NamedAnswer:
             text = "INSERT INTO events VALUES (?, ?, ?, 0, 0, 0, ?, NULL, 0, ?)"
             connection.execute(text, (*row[:-1], _pack(row.event)))
+            named.append((row.seq, row.account, row.name))
         elif type(row) is Fact and row.value:
             connection.execute("REPLACE INTO facts VALUES (?, ?)", row)
         elif row is NONE_LISTED:
@@ -232,6 +260,10 @@ def store(connection: sqlite3.Connection, rows: list[Row]) -> None:
             connection.execute("DELETE FROM facts WHERE name = ?", (row.name,))
             if row == (OLD_LAST_SEQ, 0):
                 connection.execute("DROP TABLE IF EXISTS old_events")
+    if named and names.exists(connection):
+        count, kept_seq = read_fact(connection, NAME_COUNT), read_fact(connection, DROPPED_SEQ)
+        count = names.add(connection, named, count, kept_seq)
+        connection.execute("REPLACE INTO facts VALUES (?, ?)", (NAME_COUNT, count))
 
 
 def store_what_fits(connection: sqlite3.Connection, rows: list[Row]) -> list[tuple[Exception, str]]:
@@ -279,11 +311,16 @@ def doubts(account: str, seq: int) -> list[Row]:
     return [*unlisted, Fact(FAILED_SEQ + account, seq)]
 
 
-def _event_rows(changes: list[Change]) -> Iterator[tuple[Any, ...]]:
+def _event_rows(changes: list[Change], named: _Named) -> Iterator[tuple[Any, ...]]:
+    """Adds number, account and name to `named` for each event that uses a name."""
     for change in changes:
         event, order, before, fill_ns = change.event, change.order, change.before, change.fill_ns
         if event:
-            is_named = before is None or before.client_id != order.client_id
+            name = None
+            is_new_name = before is None or before.client_id != order.client_id
+            if is_new_name and order.session == web_session(order.account):
+                name = order.client_id
+                named.append((change.seq, order.account, name))
             yield (
                 change.seq,
                 change.time_ns,
@@ -291,9 +328,7 @@ def _event_rows(changes: list[Change]) -> Iterator[tuple[Any, ...]]:
                 int(event[0] != LISTED),
                 order.key,
                 order.version,
-                order.client_id
-                if is_named and order.session == web_session(order.account)
-                else None,
+                name,
                 order.symbol if fill_ns else None,
                 fill_ns,
                 _pack(event),

@@ -43,6 +43,7 @@ from replicated_exchange.oms.events import Event
 from replicated_exchange.oms.events.users import ALL_WEB_SESSIONS
 from replicated_exchange.oms.state.reference_data import Account, Instrument, SessionDefinition
 from replicated_exchange.oms.state_machine import ExchangeStateMachine
+from replicated_exchange.oms.version import RULES_VERSION
 
 START_NS = 1_704_187_800_000_000_000  # 2024-01-02 09:30:00 UTC
 
@@ -59,6 +60,7 @@ class FakeCluster:
     """The log and the state machine. `events[n - 1]` is event n."""
 
     currency = "USD"
+    active_rules = RULES_VERSION
 
     def __init__(
         self,
@@ -354,13 +356,15 @@ class FakeClusterClient:
     async def query(
         self, sink: str, request: Any, *, timeout_s: float = 2.0, node_id: int | None = None
     ) -> Any:
-        """Only the queries about the feed, indices, dates, currency, sessions and past events."""
+        """Only the queries about the feed, indices, dates, currency, rules, sessions and events."""
         if sink == SINK_NAME:
             return await self._ask_publisher(request, node_id)
         if request[0] in ("indices", "calendar", "shown_sessions", "session_accounts"):
             return ExchangeService.queries[request[0]](self._cluster.machine.state, *request[1:])
         if request[0] == "ungranted":
             return []  # it has no roles
+        if request[0] == "status":
+            return {"active_rules": self._cluster.active_rules}
         if request[0] == "currency":
             return self._cluster.currency
         return await self._past_events(*request[1:3])

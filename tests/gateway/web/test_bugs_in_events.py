@@ -36,7 +36,11 @@ PLACES = {
     "orders": (Orders, "apply", lambda *given: is_anns_fill(given[-1])),
     "statement": (Journal, "_post", lambda *given: is_anns_fill(given[-1])),
     "update": (stream, "order_update", lambda *given: is_anns_fill(given[-1])),
-    "file": (journal_tables, "_event_rows", lambda rows: any(is_anns_fill(e.event) for e in rows)),
+    "file": (
+        journal_tables,
+        "_event_rows",
+        lambda rows, _: any(is_anns_fill(e.event) for e in rows),
+    ),
 }
 
 
