@@ -25,12 +25,20 @@ BYTES_MAX: Final = 4_096
 """Of the head and the body of a direct request together."""
 HEADS_MAX: Final = 16
 """Remembered for each connection. The heads of one client differ in their Content-Length. None is
-replaced, because a client with request IDs would then leave garbage with each request."""
+replaced, because a client whose heads never recur would then leave garbage with each request."""
 BODY_WAIT_S: Final = 0.5
 """Some clients write head and body apart. A body that takes longer is left to aiohttp."""
 _END_OF_HEAD: Final = b"\r\n\r\n"
 _REQUEST_LINE: Final = re.compile(rb"[A-Z]+ (/[\w/]*?)(?:/([0-9a-f-]+))? HTTP/1\.1\r\n")
 """Without a query or an escape. The second group is a number or a UUID at the end of the path."""
+_TRACING: Final = re.compile(
+    rb"\r\n(?i:x-request-id|x-correlation-id|x-amzn-trace-id|traceparent): [!-~]+(?=\r\n)"
+)
+"""Clients and proxies give each request its own value of these headers, and no handler reads them.
+Without them, the heads of a connection recur."""
+_TRACING_MAX: Final = 4
+_HEADERS_MAX: Final = 64
+"""Far below aiohttp's limit, which also counts the headers of _TRACING."""
 _STATUS_LINES: Final = {int(each): f"HTTP/1.1 {each.value} {each.phrase}" for each in HTTPStatus}
 _NO_PAYLOAD: Final[aiohttp.StreamReader] = aiohttp.EMPTY_PAYLOAD
 _NO_WRITER: Final[Any] = None
@@ -65,7 +73,7 @@ class DirectRoutes:
 
     def add(self, method: str, path: str, handler: Direct) -> None:
         """Only the last segment of `path` may be a `{part}`. The handler must not stream its
-        answer, and must not use the request's `match_info`."""
+        answer, and must use neither the request's `match_info` nor its headers for tracing."""
         start, _, part = path.removesuffix("}").partition("/{")
         assert not part or part.isidentifier(), f"{path} has a part that is not its last segment"
         self.handlers[f"{method} {start}".encode(), bool(part)] = handler, part
@@ -211,17 +219,20 @@ class DirectRequests:
             return None
         handler, part = route
         body_at = end + len(_END_OF_HEAD)
-        key = start + b"/*" + data[line.end(2) : body_at] if part else data[:body_at]
+        head = _TRACING.sub(b"", data[:body_at], _TRACING_MAX)
+        key = start + b"/*" + head[line.end(2) :] if part else head
         if (parsed := self._parsed.get(key)) is not None:
             message, body_size = parsed
             if part:
                 path = f"{line[1].decode()}/{last.decode()}"
                 message = message._replace(path=path, url=message.url.with_path(path, encoded=True))
-        elif (parsed := self._parse(data[:body_at])) is not None:
+        elif (parsed := self._parse(head)) is not None:
             message, body_size = parsed
             if len(self._parsed) < HEADS_MAX:
                 self._parsed[key] = parsed
         else:
+            return None
+        if body_at + body_size > BYTES_MAX:
             return None
         parts = {part: last.decode()} if part else {}
         return _Head(handler, message, parts, body_at, body_at + body_size)
@@ -239,6 +250,7 @@ class DirectRequests:
         body_size = int(headers.get(_hdrs.CONTENT_LENGTH, 0))
         if (
             len(head) + body_size > BYTES_MAX
+            or len(headers) > _HEADERS_MAX
             or message.should_close
             or head.count(b"\n") != len(headers) + 2
             or _hdrs.TRANSFER_ENCODING in headers

@@ -169,6 +169,10 @@ def test_a_plain_request_gets_the_same_answer_without_aiohttp(monkeypatch, piece
         (chunked(b"one"), "201", ["aiohttp", "aiohttp"]),
         (post(b"one", more="Content-Length: 3\r\n"), "400", []),
         (post(b"one", more="Transfer-Encoding: chunked\r\n"), "400", []),
+        (post(b"x" * 3_000, more=f"X-Request-Id: {'1' * 2_000}\r\n"), "201", ["aiohttp", "direct"]),
+        (post(b"one", more="X-Request-Id: 1\x01\r\n"), "400", []),
+        (post(b"one", more="X-Request-Id: 1\r\n 2\r\n"), "400", []),
+        (post(b"one", more="X-Request-Id: 1\r\n" * 130), "400", []),
         (post(b"one", more="No colon\r\n"), "400", []),
         (post(b"one").replace(b"Length: 3", b"Length: +3"), "400", []),
         (post(b"one").replace(b"Host: localhost\r\n", b""), "400", []),
@@ -190,6 +194,19 @@ def test_requests_with_the_same_headers_keep_their_own_paths_and_bodies():
             assert set(echo.asked) == {"direct"}
             (requests,) = server._connections.values()
             assert len(requests._parsed) <= HEADS_MAX
+
+    uvloop.run(run())
+
+
+def test_heads_that_differ_only_in_their_tracing_headers_are_parsed_once():
+    async def run():
+        async with connected() as (client, echo, server):
+            for number in range(10):
+                ids = f"x-request-id: {'7' * (number + 1)}\r\ntraceparent: 00-{number}\r\n"
+                assert (await client.ask(post(b"%d" % number, more=ids)))[2] == b"%d" % number
+            assert set(echo.asked) == {"direct"}
+            (requests,) = server._connections.values()
+            assert len(requests._parsed) == 1
 
     uvloop.run(run())
 
