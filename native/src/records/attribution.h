@@ -40,7 +40,9 @@ static inline bool starts_with(Text memo, uint8_t letter)
 static inline bool is_plain_in_json(Text text)
 {
     bool is_plain = true;
-    for (size_t i = 0; i < text.size; i++)
-        is_plain &= text.at[i] >= ' ' && text.at[i] <= '~' && text.at[i] != '"' && text.at[i] != '\\';
+    for (size_t i = 0; i < text.size; i++) {
+        uint8_t letter = text.at[i];
+        is_plain &= letter >= ' ' && letter <= '~' && letter != '"' && letter != '\\';
+    }
     return is_plain;
 }

@@ -4,8 +4,9 @@
 
 /* The fields of oms.terms.Terms, and those of Link behind `list_id`. */
 static const char *const TERMS_NAMES[TERMS_FIELDS] = {
-    "stop_price", "trail_amount", "display_qty",      "display_range",     "min_qty",
-    "instructions", "peg", "peg_offset", "self_trade_group", "self_trade_action", "expire_time_ns",
+    "stop_price",       "trail_amount",      "display_qty",    "display_range",
+    "min_qty",          "instructions",      "peg",            "peg_offset",
+    "self_trade_group", "self_trade_action", "expire_time_ns",
 };
 static const char *const LINK_NAMES[LINK_NUMBERS] = {"order_class", "role", "first_order_id",
                                                      "is_held"};
