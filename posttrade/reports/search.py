@@ -166,10 +166,7 @@ def found_orders(
 def _named(
     store: Store, name: str, sessions: Collection[str] | None, account: str, most: int
 ) -> list[int]:
-    entered = (
-        "SELECT event_seq, order_id, session, account FROM orders "
-        "WHERE day IN (SELECT day FROM days) AND first_cl_ord_id = ?"
-    )
+    entered = "SELECT event_seq, order_id, session, account FROM orders WHERE first_cl_ord_id = ?"
     renamed = (
         "SELECT e.event_seq, order_id, session, orders.account FROM order_events AS e "
         "JOIN orders USING (order_id) WHERE e.kind = 4 AND e.cl_ord_id = ?"

@@ -51,7 +51,6 @@ def test_a_search_for_a_name_takes_one_step_in_a_range_even_after_an_early_analy
     with prepared(location) as database:
         for table in tables:
             database.insert(table, named_rows(table, range(2, 5_000)))
-        database.insert(schema.DAYS, [(day, 0, 0) for day in range(20)])
     (name,) = select(location, "SELECT cl_ord_id FROM orders WHERE order_id = 3000")
     with closing(sqlite3.connect(location.path)) as db:
         db.execute("SELECT * FROM store")  # reads the schema
@@ -61,7 +60,7 @@ def test_a_search_for_a_name_takes_one_step_in_a_range_even_after_an_early_analy
             "orders_view WHERE day = 3 AND first_cl_ord_id = ?",
             "orders WHERE day BETWEEN 0 AND 9 AND first_cl_ord_id = ?",
             "orders WHERE day = 3 AND account = '' AND first_cl_ord_id = ? ORDER BY order_id",
-            "orders WHERE day IN (SELECT day FROM days) AND first_cl_ord_id = ?",
+            "(SELECT event_seq, order_id FROM orders WHERE first_cl_ord_id = ? ORDER BY 1 DESC)",
             "orders WHERE day IN (2, 3) AND first_cl_ord_id IN (?, 'x') AND event_seq > 5",
             "(SELECT e.order_id FROM orders o JOIN order_events_view e ON e.order_id = o.order_id "
             "AND e.day >= o.day WHERE o.first_cl_ord_id = ? ORDER BY e.event_seq)",
