@@ -71,7 +71,8 @@ class SubmissionReader:
         self._decode = msgspec.msgpack.Decoder(submission).decode
         described: Any = inspect.multi_type_info(service.commands)
         shapes = {each.tag: _shape_of(each) for each in described}
-        self._shapes = tuple(map(shapes.get, range(_KINDS)))
+        self._shapes = (*map(shapes.get, range(_KINDS)), self._session_of)
+        """For the compiled core: a shape by kind, and then the judge of all other commands."""
         structs: Any = (*self._own, *service.commands)
         self._structs = {each.__struct_config__.tag: each for each in structs}
         self._void = service.void_command
@@ -84,6 +85,15 @@ class SubmissionReader:
             if found is not None:
                 return found
         return {getattr(command, "session", "") for command in self(blob, is_tool=is_tool)}
+
+    def _session_of(self, packed: bytes) -> str | None:
+        """The session of one valid command; None for any other. So a rare command, such as a list
+        of orders, does not take the other commands of its frame out of the compiled core."""
+        try:
+            (command,) = self(pack([Packed(packed)]))
+        except CodecError:
+            return None
+        return getattr(command, "session", None) or None
 
     def __call__(self, blob: Any, *, is_tool: bool = False) -> list[Any]:
         """Return the commands in a client's blob, or raise CodecError. Tools may submit one of the

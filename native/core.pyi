@@ -422,8 +422,9 @@ def receive_datagrams(
     this session. `lengths` has the length of a message by its first byte. Returns their count, the
     number of their first message, their messages, and the datagram that has ended the run."""
 
-def submitted_sessions(commands: bytes, shapes: tuple[bytes | None, ...], /) -> set[str] | None:
-    """The sessions of a msgpack array of commands that all have their shape, else None."""
+def submitted_sessions(commands: bytes, shapes: tuple[Any, ...], /) -> set[str] | None:
+    """The sessions of a msgpack array of commands that are all valid, else None. The last item of
+    `shapes` returns the session of a command that has no shape there, or None."""
 
 def frame_blocks(messages: Sequence[bytes], prefix: bytes, /) -> bytes | None:
     """Length, prefix and message of each. None for anything but a list of bytes that fit, or

@@ -8,7 +8,7 @@ import pytest
 
 from replicated_exchange import native
 from replicated_exchange.cluster.client_port import event_frames as frames
-from replicated_exchange.cluster.codec import CodecError, pack, unpack
+from replicated_exchange.cluster.codec import MARK_STATE, CodecError, pack, unpack
 from replicated_exchange.cluster.interface import AppliedBatch
 from replicated_exchange.cluster.submissions import reader_of
 from replicated_exchange.exchange.service.replicated import ExchangeService
@@ -51,6 +51,14 @@ def test_the_core_checks_frequent_commands():
     with pytest.raises(CodecError, match="invalid command"):
         READER.sessions(pack([ENTER[:-1]]))
     assert compiled(pack([])) is None
+
+
+def test_a_list_of_orders_leaves_its_frame_in_the_core():
+    leg = "name", "", "AAPL", 1, 2, 0, 100, 1_000_000, TERMS, b""
+    linked = 180, "S3", 2, "list", 1, (leg, leg), 0, True
+    assert compiled(pack([ENTER, linked, ENTER, REPLACE])) == {"S1", "S2", "S3"}
+    assert compiled(pack([ENTER, (*linked[:5], (leg[:-1],), 0)])) is None
+    assert compiled(pack([ENTER, (MARK_STATE, "mark")])) is None
 
 
 @pytest.mark.parametrize("command", FREQUENT)

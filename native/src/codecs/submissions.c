@@ -63,6 +63,17 @@ static bool command_passes(Reader *reader, PyObject *shapes, Text *session)
     return !reader->failed;
 }
 
+/* Let the last item of `shapes` judge the next command. Returns its session or None, or NULL. */
+static PyObject *judged_by_python(Reader *reader, PyObject *shapes)
+{
+    const uint8_t *start = reader->at;
+    skip_values(reader, 1);
+    if (reader->failed || PyTuple_GET_SIZE(shapes) == 0)
+        Py_RETURN_NONE;
+    PyObject *judge = PyTuple_GET_ITEM(shapes, PyTuple_GET_SIZE(shapes) - 1);
+    return PyObject_CallFunction(judge, "y#", start, (Py_ssize_t)(reader->at - start));
+}
+
 PyObject *submitted_sessions(PyObject *Py_UNUSED(module), PyObject *args)
 {
     PyObject *commands, *shapes;
@@ -71,16 +82,27 @@ PyObject *submitted_sessions(PyObject *Py_UNUSED(module), PyObject *args)
     Reader reader = reader_of(text_of_bytes(commands));
     size_t count = read_array(&reader), passed = 0;
     PyObject *sessions = allocated(PySet_New(NULL));
-    for (Text session = NO_TEXT, last = NO_TEXT;
-         passed < count && command_passes(&reader, shapes, &session); passed++, last = session) {
-        if (passed > 0 && texts_equal(session, last))
-            continue;
-        PyObject *name = allocated(new_str(session));
+    for (Text session = NO_TEXT, last = NO_TEXT; passed < count; passed++) {
+        Reader before = reader;
+        PyObject *name;
+        if (command_passes(&reader, shapes, &session)) {
+            if (last.size > 0 && texts_equal(session, last))
+                continue;
+            last = session;
+            name = allocated(new_str(session));
+        } else {
+            reader = before;
+            name = judged_by_python(&reader, shapes);
+        }
+        if (name == NULL || name == Py_None) {
+            Py_DECREF(sessions);
+            return name;
+        }
         if (PySet_Add(sessions, name) < 0)
             allocated(NULL);
         Py_DECREF(name);
     }
-    if (count == 0 || passed < count || reader.at != reader.end)
+    if (count == 0 || reader.at != reader.end)
         Py_SETREF(sessions, Py_NewRef(Py_None));
     return sessions;
 }
