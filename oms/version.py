@@ -83,6 +83,8 @@ class Rules:
         """A triggered stop-loss that cannot trade waits outside the book instead of ending."""
         self.closing_stops_are_exits = since_7
         """A stop order outside a list is a stop-loss too, if it only closes a position."""
+        self.triggered_stops_keep_their_price = since_8
+        """A replace is rejected if it gives a triggered stop order another stop price or trail."""
         self.has_midpoint_books = since_7
         """An order may choose the midpoint book."""
         self.names_the_refused_order = since_6

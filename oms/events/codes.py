@@ -113,7 +113,7 @@ class CancelReason(IntEnum):
     Remedy: Enter the order again at the adjusted price and quantity."""
     HALTED_BY_STATUS = 30
     """A kill switch, a risk limit or the market maker protection has halted the order's session,
-    account or firm.
+    account or firm. Or the order's account has been taken from its session.
     Remedy: Ask the operator or your firm's risk user to reinstate it."""
     MARGIN_CALL = 31
     """The account has a margin call, and the order adds to a position or is in the way of a
@@ -265,7 +265,7 @@ class RejectReason(IntEnum):
     Remedy: Choose a price that does not reach the other side."""
     INVALID_STOP_PRICE = 40  # found: stop price, or "trail_amount 5"; limit: tick size
     """The stop price or the trail is missing, out of range or not a multiple of the tick size, or
-    the order type allows none.
+    the order type allows none. Neither can change after the order has been triggered.
     Remedy: Correct the value that the text names."""
     INVALID_EXPIRE_TIME = 41  # found: expire time; limit: current time
     """A GTD order has no expire time in the future, or another order has an expire time.

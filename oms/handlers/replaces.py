@@ -123,6 +123,8 @@ def _replace(
             return cancel_open_order(state, order, int(CancelReason.USER), cl_ord_id)
         trading = SpecialTrading(state, state.listings[order.symbol])
         return trading.replace_by_what_is_executed(order, cl_ord_id)
+    if refusal is None and state.rules.triggered_stops_keep_their_price:
+        refusal = refusal_after_trigger(order, terms)
     refusal = refusal or refusal_of_replace(state, order, quantity, price, terms)
     if refusal is not None:
         return change_refused(state, command, _REPLACE, refusal)
@@ -155,6 +157,17 @@ def terms_that_change(order: Order, terms: Terms) -> Terms | None:
     if has.in_midpoint_book:
         terms = terms._replace(instructions=terms.instructions | int(Instruction.MIDPOINT_BOOK))
     return None if terms in (has, terms_of(order)) else terms
+
+
+def refusal_after_trigger(order: Order, terms: Terms | None) -> Refusal | None:
+    """Another stop price would have no effect on a triggered order, and its client would believe
+    that the order waits again. A replace may repeat the original or the current stop price."""
+    if terms is None or not (isinstance(order, SpecialOrder) and order.is_triggered):
+        return None
+    is_repeated = terms.stop_price in (order.terms.stop_price, order.stop_price)
+    if is_repeated and terms.trail_amount == order.trail_amount:
+        return None
+    return RejectReason.INVALID_STOP_PRICE, "triggered", ""
 
 
 def refusal_of_replace(

@@ -345,10 +345,18 @@ class NaiveExchange(
             terms = self.other_terms(order, terms)
             if 0 < quantity <= sum(q for q, _ in order["fills"]):
                 return self.fill_by_replace(order, name, orig)
-            refusal = self.change_refusal(order, quantity, price, terms)
+            refusal = self.late_stop_refusal(order, terms)
+            refusal = refusal or self.change_refusal(order, quantity, price, terms)
         if refusal:
             return [self.refused(owner, name, orig, symbol, 2, refusal)]
         return self.renew(order, name, quantity, price, terms, None)
+
+    def late_stop_refusal(self, order, terms):
+        if terms is None or not order["triggered"]:
+            return None
+        said, first = as_terms(terms), order["terms"]
+        stays = said["stop"] in (first["stop"], order["stop"]) and said["trail"] == first["trail"]
+        return None if stays else (40, "triggered", "")
 
     def fill_by_replace(self, order, name, orig):
         is_displayed = order["where"] == "book" and not self.is_hidden(order)

@@ -51,6 +51,7 @@ from replicated_exchange.gateway.fix.application.terms import (
     not_supported,
     read_terms,
 )
+from replicated_exchange.gateway.fix.application.texts import NOT_REPRESENTABLE
 from replicated_exchange.matching.types import OrderType, TimeInForce
 from replicated_exchange.oms.attribution import FIX_MEMO, FIX_TAGS, LONGEST_FIX_MEMO, RESENT_MEMO
 from replicated_exchange.oms.commands import (
@@ -159,9 +160,6 @@ def missing_id_reject(message: FixMessage, seq: int, tag: int) -> Answer:
     text = f"{FIX44.field_name(tag)} is missing; OrderID(37) alone is not sufficient"
     return business_reject(message, seq, CONDITIONAL_FIELD_MISSING, text)
 
-
-NOT_REPRESENTABLE: Final = -1
-"""The price or quantity that replaces a value which no command can carry."""
 
 _ENTER: Final = int(CommandKind.ENTER_ORDER)
 _REPLACE: Final = int(CommandKind.REPLACE_ORDER)

@@ -19,6 +19,9 @@ from replicated_exchange.protocols.fix import format_utc_timestamp
 Message: TypeAlias = tuple[str, str]
 """MsgType(35), and the fields after the standard header as `tag=value|...|`."""
 
+NOT_REPRESENTABLE: Final = -1
+"""The price or quantity that replaces a value which no command can carry."""
+
 CANCEL_TEXTS: Final[dict[int, str]] = {
     CancelReason.USER: "",
     CancelReason.IMMEDIATE_OR_CANCEL: (
@@ -51,7 +54,10 @@ CANCEL_TEXTS: Final[dict[int, str]] = {
         "Canceled because of a corporate action. Enter the order again at today's price"
     ),
     CancelReason.MARGIN_CALL: "The account has a margin call, and can only close positions",
-    CancelReason.HALTED_BY_STATUS: "The exchange has halted this session, its account or its firm",
+    CancelReason.HALTED_BY_STATUS: (
+        "A kill switch or a limit has halted this session, its account or its firm, or the account "
+        "has been taken from the session"
+    ),
     CancelReason.BUYING_POWER: (
         "The account's cash or margin does not cover the price at which the order would now trade. "
         "Enter a smaller order, or one with a limit"
@@ -161,7 +167,18 @@ def _amount(found: int | str) -> str:
     return money(int(word)) if word.removeprefix("-").isdigit() else word
 
 
+def _quantity(facts: Facts) -> str:
+    if facts.found == NOT_REPRESENTABLE:
+        return "A field of the request is malformed or not supported"
+    return f"OrderQty(38) {facts.found} is not above 0"
+
+
 def _stop_price(facts: Facts) -> str:
+    if facts.found == "triggered":
+        return (
+            "The order has been triggered, so its stop price cannot change. Repeat its StopPx(99), "
+            "or cancel it and enter a new stop order"
+        )
     if facts.found == "too_wide":
         return (
             "PegOffsetValue(211) would put the stop price at or below 0, because it is "
@@ -245,7 +262,7 @@ _REJECTIONS: Final[dict[RejectCodes, dict[int, str | Callable[[Facts], str]]]] =
         ),
         RejectReason.SHORT_SALE_NOT_MARKED: (
             "Side(54) 2 would sell more than the {limit} shares that the account holds ({found}). "
-            "Use Side(54) 5 for a short sale"
+            "A short sale needs Side(54) 5, and an account that may sell short"
         ),
         RejectReason.SHORT_SALE_NOT_ALLOWED: (
             "A cash account cannot sell short, so Side(54) 5 is not allowed for {found}"
@@ -255,7 +272,8 @@ _REJECTIONS: Final[dict[RejectCodes, dict[int, str | Callable[[Facts], str]]]] =
             "exchange operator for a locate"
         ),
         RejectReason.STATUS_SUSPENDED: (
-            "The exchange has blocked order entry for {found}; contact the exchange operator"
+            "Order entry is blocked for {found}; contact your firm's risk user or the exchange "
+            "operator"
         ),
         RejectReason.ACCOUNT_NOT_ACTIVE: (
             "Account(1) {found} cannot trade, because its KYC status is {limit}; "
@@ -415,7 +433,7 @@ _REJECTIONS: Final[dict[RejectCodes, dict[int, str | Callable[[Facts], str]]]] =
         ),
     },
     RejectCodes(13, 99): {
-        RejectReason.INVALID_QUANTITY: "OrderQty(38) {found} is not above 0",
+        RejectReason.INVALID_QUANTITY: _quantity,
         RejectReason.QUANTITY_NOT_ROUND_LOT: (
             "OrderQty(38) {found} is not a multiple of the lot size {limit}"
         ),

@@ -571,3 +571,12 @@ def equity_during_a_revaluation(market: LogWriter) -> None:
     market.do(CLOCK_TICK)
     while market.leader.continuation():
         market.do(*(market.request(Kind.QUERY_ACCOUNT, each) for each in ("FIX1", "FIX2", "TAKER")))
+
+
+@scenario(since=7)
+def another_stop_price_after_the_trigger(market: LogWriter) -> None:
+    stop_limit = {"kind": OrderType.STOP_LIMIT, "stop_price": PRICE + TICK}
+    market.do(market.order("FIX1", BUY, 10, PRICE - TICK, **stop_limit))
+    market.do(*(market.order(*each, 1, PRICE + TICK) for each in (("MAKER", SELL), ("OTHER", BUY))))
+    order = market.latest["FIX1"]
+    market.do(market.replace("FIX1", order, 10, PRICE - TICK, stop_price=PRICE + 5 * TICK))
