@@ -86,7 +86,7 @@ from replicated_exchange.gateway.fix.session_layer.settings import FixSessionSet
 from replicated_exchange.gateway.http.access_files import AccessLogSettings
 from replicated_exchange.gateway.ouch.settings import OuchUserSettings
 from replicated_exchange.marketdata.settings import unicast_lines
-from replicated_exchange.oms.commands import ALL_OF_THE_FIRM
+from replicated_exchange.oms.commands.firms import ALL_OF_THE_FIRM
 from replicated_exchange.oms.events import users
 from replicated_exchange.oms.state.reference_data import (
     HIGHEST_STOCK_LOCATE,

@@ -38,7 +38,7 @@ def test_a_command_that_is_sent_again_takes_effect_once():
 def test_a_node_counts_its_own_commands_and_those_that_ran_in_python():
     log = Log()
     log.apply(opened(7))
-    log.apply(frame(7, 1, order(1), order(2), order(3)._replace(symbol="NONE")))
+    log.apply(frame(7, 1, order(1), order(2), order(3)._replace(side=9)))
     log.apply(frame(7, 1, order(1)))  # a duplicate
     assert log.replica.executed_commands == 5
     assert log.replica.python_commands == (3 if native.IS_COMPILED else 5)

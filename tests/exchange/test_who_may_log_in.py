@@ -113,6 +113,8 @@ OF_A_SESSION: Final = {
     EventKind.LOGON_PASSED,
     EventKind.SESSION_REMOVED,
     EventKind.SESSION_RESTORED,
+    EventKind.MANDATES_STARTED,
+    EventKind.MANDATES_ENDED,
     EventKind.FIRM_REQUEST_ANSWERED,  # of all web gateways
     EventKind.KYC_REPORT_ANSWERED,  # of all web gateways
     EventKind.NUMBER_REJECTED,
