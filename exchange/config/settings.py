@@ -63,10 +63,10 @@ from replicated_exchange.marketdata.settings import (
     MarketDataSettings,
     unicast_lines,
 )
-from replicated_exchange.oms.commands import SetSessionAccounts
 from replicated_exchange.oms.commands.bookings import SetPaymentLimit, StateOpening
 from replicated_exchange.oms.commands.dates import SetTimeZone
 from replicated_exchange.oms.commands.fair_access import SetAccessRules
+from replicated_exchange.oms.commands.firms import SetSessionAccounts
 from replicated_exchange.oms.commands.kinds import Command, CommandKind
 from replicated_exchange.oms.commands.market import SetTradingState
 from replicated_exchange.oms.commands.midpoint_book import SetMidpointBooks
