@@ -25,7 +25,7 @@ from replicated_exchange.gateway.fix.application.requests import (
 from replicated_exchange.gateway.fix.application.texts import Message
 from replicated_exchange.gateway.fix.client_session import ClientSession, TimedEvent, Times
 from replicated_exchange.gateway.fix.connection import Connection
-from replicated_exchange.gateway.fix.drop_copy_scope import is_in_scope
+from replicated_exchange.gateway.fix.drop_copy_accounts import is_in_scope
 from replicated_exchange.gateway.fix.inbox import Inbox
 from replicated_exchange.gateway.fix.order_entry import Backend
 from replicated_exchange.gateway.fix.session_layer.session import Received

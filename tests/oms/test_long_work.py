@@ -57,7 +57,7 @@ class Crowd(Driver):
 
 @pytest.fixture
 def small_pieces(monkeypatch):
-    return lambda: monkeypatch.setattr(work, "UNITS_TOGETHER", 100)
+    return lambda units=100: monkeypatch.setattr(work, "UNITS_TOGETHER", units)
 
 
 def test_every_kind_of_job_has_a_step():
@@ -89,7 +89,7 @@ def test_pieces_give_the_calls_and_equities_of_one_piece(small_pieces):
 def test_an_account_never_mixes_old_and_new_marks_and_trades_meanwhile(small_pieces):
     crowd = Crowd()
     before = crowd.equities()
-    small_pieces()
+    small_pieces(30)
     crowd.trade_at(110)
     crowd.apply(TICK, after_ns=SECOND_NS)
     gains = [now - then for now, then in zip(crowd.equities(), before, strict=True)]
@@ -172,9 +172,9 @@ def test_a_node_that_takes_over_at_any_entry_gives_the_same_events(seed, small_p
 
 def test_the_benchmark_does_what_its_cases_say():
     try:
-        facts = measure_revaluation(2_000)
+        facts = measure_revaluation(5_000)
     finally:
         gc.enable()
     calls = [facts[case]["calls"] for case in ("one_instrument", "all_called", "end_of_day")]
-    assert calls == [0, 2_000, 0]
+    assert calls == [0, 5_000, 0]
     assert all(case["entries"] > 1 for case in facts.values() if isinstance(case, dict))

@@ -102,7 +102,7 @@ def test_the_time_is_part_of_the_state():
         - {70}  # only a leader makes it
         - {200}  # test_fair_access.py spoils its table
         - {202}  # test_wrong_operator_commands.py spoils its table
-        - {230, 231}  # the next test spoils their tables
+        - {115, 230, 231}  # the next test spoils their tables
         - {175}  # test_identifiers.py spoils its table
         - {
             141,
@@ -144,7 +144,7 @@ def test_no_value_of_one_field_stops_the_exchange(kind):
     [
         *(38, *range(45, 59), 80, 86, 95, 96, 97, 112, 113, 114, 75, *range(140, 149), 150, 170),
         *(180, 181, 182, 183, 190, 191, 194),
-        *(230, 231),
+        *(115, 230, 231),
         *(81, 82, 87, 99, 102, 103, *range(155, 160), 161),
     ],
 )

@@ -13,7 +13,7 @@ from replicated_exchange.gateway.fix.application.dialects import DIALECTS
 from replicated_exchange.gateway.fix.application.failed_reports import report_or_news
 from replicated_exchange.gateway.fix.application.open_requests import Notes
 from replicated_exchange.gateway.fix.application.report_templates import Reporter, report_templates
-from replicated_exchange.gateway.fix.drop_copy_scope import is_in_scope
+from replicated_exchange.gateway.fix.drop_copy_accounts import is_in_scope
 from replicated_exchange.gateway.fix.receipts import Receipt
 from replicated_exchange.gateway.fix.redelivery import first_missing
 from replicated_exchange.gateway.fix.restores import NextLogon
