@@ -171,7 +171,7 @@ drill-picture: $(VENV)/.browser  ## take the manual's picture of the page of a d
 compliance-picture: $(VENV)/.browser  ## take the manual's picture of an alert
 	$(BIN)/python tests/take_compliance_picture.py
 
-figures: $(VENV)/.peers  ## measure for an hour, and write the tables of the manual and the README (as root)
+figures: $(VENV)/.peers  ## measure for 90 minutes, and write the tables of the manual and the README (as root)
 	$(BIN)/python -m bench.figures $(ARGS)
 
 bench-report: $(VENV)/.bench  ## the last run of HISTORY as a page with plots: bench.html

@@ -34,7 +34,9 @@ def test_a_figure_has_two_digits(value, text):
     assert rounded(value) == text
 
 
-def test_a_failed_run_writes_no_page_and_continues_where_it_has_failed(tmp_path, monkeypatch):
+@pytest.fixture
+def bench(tmp_path, monkeypatch):
+    """The measurements a and b, of which b fails at first. Returns the page and the runs."""
     script, page, runs = tmp_path / "measure.py", tmp_path / "page.md", tmp_path / "runs"
     script.write_text(
         f"import sys\nprint(sys.argv[1], file=open({str(runs)!r}, 'a'))\nprint('{{}}')\n"
@@ -50,7 +52,24 @@ def test_a_failed_run_writes_no_page_and_continues_where_it_has_failed(tmp_path,
         "calibrate": lambda _: {"python_loop_ms": 20, "fdatasync_us": 300},
     }.items():
         monkeypatch.setattr(figures, name, value)
+    return page, runs
 
+
+def test_a_part_of_the_figures_is_repeated_and_the_others_keep_their_commit(bench, monkeypatch):
+    page, runs = bench
+    runs.write_text("earlier\n")
+    assert CliRunner().invoke(figures.main).exit_code == 0
+    for commit in ("4567abcd", "89abcdef"):
+        monkeypatch.setattr(figures, "_git", lambda *words, at=commit: at * ("diff" not in words))
+        assert CliRunner().invoke(figures.main, ["--only", "b"]).exit_code == 0
+    assert runs.read_text().split() == ["earlier", "a", "b", "b", "b"]
+    assert "| commit and date | 89abcdef" in page.read_text()
+    assert "| figures of the earlier commit 0123abcd | a |" in page.read_text()
+    assert CliRunner().invoke(figures.main, ["--only", "c"]).exit_code == 2
+
+
+def test_a_failed_run_writes_no_page_and_continues_where_it_has_failed(bench):
+    page, runs = bench
     assert CliRunner().invoke(figures.main).exit_code == 1
     assert "old" in page.read_text()
     assert CliRunner().invoke(figures.main).exit_code == 0

@@ -6,6 +6,7 @@ import json
 import os
 import subprocess
 import sys
+from collections.abc import Collection
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Final
@@ -61,8 +62,19 @@ def _undisturbed(command: str) -> Facts:
     return _measured(command)
 
 
-def measure() -> Facts:
-    """Run all measurements. An interrupted run of the same commit continues."""
+def _keep_others(record: Facts, chosen: Collection[str]) -> None:
+    """Add the recorded results of the other measurements, and note the commit of each."""
+    last = json.loads(RECORD.read_text())
+    commits = {name: commit for commit, names in last.get("kept", {}).items() for name in names}
+    for name in MEASUREMENTS:
+        if name not in chosen and name in last["results"]:
+            record["results"][name] = last["results"][name]
+            if (commit := commits.get(name, last["commit"])) != record["commit"]:
+                record.setdefault("kept", {}).setdefault(commit, []).append(name)
+
+
+def measure(chosen: Collection[str]) -> Facts:
+    """Run these measurements. An interrupted run of the same commit continues."""
     if changed := _git("diff", "--name-only", "HEAD", "--", ":!*.md", ":!bench/figures"):
         raise click.ClickException(f"the figures name a commit, so commit these first:\n{changed}")
     commit = _git("rev-parse", "--short=8", "HEAD")
@@ -70,22 +82,33 @@ def measure() -> Facts:
     if record.get("commit") != commit:
         record = _new_record(commit)
     _UNFINISHED.parent.mkdir(exist_ok=True)
-    for name, command in MEASUREMENTS.items():
+    for name in chosen:
         if name not in record["results"]:
-            record["results"][name] = _undisturbed(command)
+            record["results"][name] = _undisturbed(MEASUREMENTS[name])
             _UNFINISHED.write_text(json.dumps(record))
+    if len(chosen) < len(MEASUREMENTS):
+        _keep_others(record, list(record["results"]))
     return record
 
 
 @click.command()
 @click.option("--recorded", is_flag=True, help="Measure nothing; use the recorded run.")
-def main(recorded: bool) -> None:
-    """Measure for about an hour, and write the tables of the manual and the README.
+@click.option(
+    "--only",
+    multiple=True,
+    metavar="START",
+    help="Repeat only the measurements whose names start so, and keep the others; repeatable.",
+)
+def main(recorded: bool, only: tuple[str, ...]) -> None:
+    """Measure for about 90 minutes, and write the tables of the manual and the README.
 
     It needs root for the network faults, and a machine on which nothing else runs.
     """
     if not recorded:
-        RECORD.write_text(json.dumps(measure(), separators=(",", ":")) + "\n")
+        chosen = [name for name in MEASUREMENTS if name.startswith(only or "")]
+        if not chosen:
+            raise click.UsageError(f"--only must start one of: {'; '.join(MEASUREMENTS)}")
+        RECORD.write_text(json.dumps(measure(chosen), separators=(",", ":")) + "\n")
         _UNFINISHED.unlink()
     record = json.loads(RECORD.read_text())
     for page in PAGES:

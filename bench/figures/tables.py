@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterator, Sequence
 from statistics import median
 from typing import Any, Final
 
-from bench.figures.measurements import FAILOVER, LATENCY, MEASUREMENTS, PEAK, WEB, WHOLE
+from bench.figures.measurements import FAILOVER, LATENCY, MARKET, MEASUREMENTS, PEAK, WEB, WHOLE
 
 Facts = dict[str, Any]
 Rows = Iterator[Sequence[str]]
@@ -46,16 +46,24 @@ def _command(result: Facts) -> str:
     return f"`{result['command']}`"
 
 
+def _sustained(result: Facts) -> str:
+    return (
+        f"{result['orders_per_s']:,} requests/s. At half of that, acknowledged in "
+        f"{_p50_p99(result['ack_us'])}"
+    )
+
+
 def _headline(run: Facts) -> Rows:
-    sustained, mixed, gaps = run["sustained"], run["peak, mixed"], run["failover, kill"]["gap_ms"]
+    mixed, gaps = run["peak, mixed"], run["failover, kill"]["gap_ms"]
     yield "load", "result"
     yield (
-        "**The exchange of `exchange init` with all its records**, sustained over FIX",
-        f"**{sustained['orders_per_s']:,} requests/s. At half of that, acknowledged in "
-        f"{_p50_p99(sustained['ack_us'])}**",
+        "**The flow of a real market, sustained by the exchange of `exchange init` with all its "
+        "records**",
+        f"**{_sustained(run['sustained, market'])}**",
     )
+    yield "The same with a simple flow of eight accounts", _sustained(run["sustained, mixed"])
     yield (
-        "Peak of the same flow without the records",
+        "Peak of the simple flow without the records",
         f"{rounded(mixed['orders_per_s'])} requests/s",
     )
     yield "One order in flight, without the records", _p50_p99(run["latency, FIX"]["ack_us"])
@@ -78,11 +86,28 @@ def _whole(run: Facts) -> Rows:
         *("run", "requests/s", "p50", "p99", "max", "the store's largest lag", "CPU per request"),
         *("of that, post-trade", "written per request"),
     )
-    sustained = run["sustained"]
-    yield row("`sustained`", sustained["orders_per_s"], sustained["at_the_rate"])
-    yield row("half of that rate", sustained["orders_per_s"] // 2, sustained["at_half"])
+    for flow in ("market", "mixed"):
+        sustained = run[f"sustained, {flow}"]
+        yield row(f"`sustained --flow {flow}`", sustained["orders_per_s"], sustained["at_the_rate"])
+        yield row("half of that rate", sustained["orders_per_s"] // 2, sustained["at_half"])
     for options, result in _variants(run, WHOLE):
         yield row(options, result["rate"], result)
+
+
+def _properties(run: Facts) -> Rows:
+    plain_us = run["market, none"]["cpu_us_caught_up"]["total"]
+    yield (
+        *("options", "requests/s", "CPU per request", "times the first row"),
+        *("leader", "gateway", "post-trade", "in Python"),
+    )
+    for options, result in _variants(run, MARKET):
+        cpu = result["cpu_us_caught_up"]
+        yield (
+            *(options, rounded(result["orders_per_s"]), _us(cpu["total"])),
+            rounded(cpu["total"] / plain_us),
+            *(_us(cpu[role]) for role in ("leader", "gateway-fix", "posttrade")),
+            f"{100 * result['python_share']:.1f} %",
+        )
 
 
 def _peaks(run: Facts) -> Rows:
@@ -177,13 +202,13 @@ def _others(run: Facts) -> Rows:
     feed = run["fanout"]
     on_line_a = _p50_p99(feed["commit_to_socket_us"]["A"])
     yield _command(feed), f"From the commit to a subscriber's socket on line A: {on_line_a}."
-    node = run["recovery"]
-    yield (
-        _command(node),
-        f"The snapshot has {rounded(node['snapshot_bytes'] / 1e6)} MB, and takes "
-        f"{rounded(node['snapshot_cpu_s'])} s of CPU time to write. A node loads it, replays "
-        f"{node['commands']:,} requests and is back in {rounded(node['restart_s'])} s.",
-    )
+    for node in (run["recovery"], run["recovery, large"]):
+        yield (
+            _command(node),
+            f"The snapshot has {rounded(node['snapshot_bytes'] / 1e6)} MB, and takes "
+            f"{rounded(node['snapshot_cpu_s'])} s of CPU time to write. A node loads it, replays "
+            f"{node['commands']:,} requests and is back in {rounded(node['restart_s'])} s.",
+        )
     rate = rounded(run["reader"]["catch_up_events_per_s"])
     yield _command(run["reader"]), f"An `EventReader` catches up at {rate} events/s."
     store = run["store"]
@@ -216,6 +241,7 @@ def _peers(
 _TABLES: Final[dict[str, Callable[[Facts], Rows]]] = {
     "headline": _headline,
     "whole": _whole,
+    "properties": _properties,
     "peaks": _peaks,
     "latency": _latency,
     "web": _web,
@@ -257,6 +283,8 @@ def _conditions(record: Facts) -> Rows:
     build = "with" if host["compiled"] else "without"
     yield "condition", "value"
     yield "commit and date", f"{record['commit']}, {record['date']}"
+    for commit, names in record.get("kept", {}).items():
+        yield f"figures of the earlier commit {commit}", "; ".join(names)
     yield "processor", f"{host['usable_cpus']} cores of {host['cpu']}"
     yield "software", f"Python {host['python']}, {build} the compiled core"
     yield "a fixed loop of Python", f"{rounded(record['calibration']['python_loop_ms'])} ms"
