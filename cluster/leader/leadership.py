@@ -30,7 +30,9 @@ from replicated_exchange.cluster.interface import AppliedBatch, LeaderTask
 from replicated_exchange.cluster.leader.pace import Pace
 from replicated_exchange.cluster.leader.sequencer import Sequencer
 from replicated_exchange.cluster.leader.service_timer import ServiceTimer
+from replicated_exchange.cluster.leader.spacing import Spacing
 from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.machine.cores import core_times
 from replicated_exchange.cluster.machine.timings import Timings
 from replicated_exchange.cluster.membership import Membership, change_command, membership_of
 from replicated_exchange.cluster.new_history import unrecorded_loss
@@ -120,7 +122,8 @@ class Leadership:
             self._propose_next,
         )
         self._pace = Pace(self.service, runtime, self.submit_own, self._after_rest)
-        self._in_flight = self._is_quick = self._propose_scheduled = False
+        self._spacing = Spacing(runtime, self._switch_spacing, self._propose_next, core_times)
+        self._in_flight = self._is_quick = self._propose_scheduled = self._is_spaced = False
         self._first_waiting_s = self._proposed_s = 0.0
         self._counted_s = 0.0
         """When the batch in flight was committed; 0.0 once it is being applied."""
@@ -190,6 +193,14 @@ class Leadership:
         elif not commands and self.service.seeks_due_commands():
             self._ticks.repeat_soon()
 
+    def records_lag(self) -> None:
+        """Take a report of the post-trade process. Only a leader uses it."""
+        if self.raft.is_ready:
+            self._spacing.records_lag()
+
+    def _switch_spacing(self, is_on: bool) -> None:
+        self._is_spaced = is_on  # the compiled core reads it
+
     def _propose_turn(self) -> None:
         self._propose_scheduled = False
         self._propose_next()
@@ -207,6 +218,8 @@ class Leadership:
         if self.service.has_timer() and not self.is_renumbering:
             is_behind = self.raft.applied_index < self.raft.journal.last_index
             head = self._timer.head(now_ns, has_others=has_others, is_behind=is_behind)
+        elif self._is_spaced and self._spacing.delays_entry():
+            return
         self.sequencer.rules_version = self._upgrades.proposed(self.raft.term)
         payload = self.sequencer.take_batch(now_ns, head)
         if payload is None:
@@ -216,6 +229,8 @@ class Leadership:
         if has_others:
             self.timings["batch_wait"].add(self._proposed_s - self._first_waiting_s)
         self._first_waiting_s = self._proposed_s
+        if self._is_spaced:
+            self._spacing.proposed(has_backlog=self.sequencer.pending_bytes > 0)
         self.raft.propose(payload)
         if self.sequencer.has_room_again:
             self.clients.resume_reading()
@@ -375,6 +390,7 @@ class Leadership:
         self._ticks.stop()
         self._timer.stop()
         self._pace.stop()
+        self._spacing.stop()
         self._mark_gate.clear()
         for timer in (self._successor_timer, *self._grace.values()):
             if timer is not None:

@@ -11,9 +11,10 @@ import math
 import os
 from collections.abc import Collection
 from pathlib import Path
-from typing import Final
+from typing import Final, NamedTuple
 
 _QUOTA: Final = Path("/sys/fs/cgroup/cpu.max")
+_SCHEDULER: Final = Path("/proc/thread-self/schedstat")
 _helper_cores: set[int] = set()
 """Empty unless this process is pinned."""
 
@@ -28,6 +29,21 @@ def usable_cores() -> int:
         quota_us, period_us = map(int, _QUOTA.read_text().split())
         count = min(count, math.ceil(quota_us / period_us))
     return count
+
+
+class CoreTimes(NamedTuple):
+    """The time that a thread has run, and that it was ready to run without a core."""
+
+    ran_ns: int
+    waited_ns: int
+
+
+def core_times() -> CoreTimes:
+    """Those of the calling thread. They stay 0 if the kernel does not count them."""
+    with contextlib.suppress(OSError, ValueError):
+        ran_ns, waited_ns, _ = map(int, _SCHEDULER.read_text().split())
+        return CoreTimes(ran_ns, waited_ns)
+    return CoreTimes(0, 0)
 
 
 def pin(cores: Collection[int], helper_cores: Collection[int]) -> None:

@@ -361,6 +361,8 @@ class Node:
             return self._archive_source.answer(tuple(values))
         if kind == HOLD_QUERY and values == ["restate"]:
             return self.core.restate()
+        if kind == HOLD_QUERY and values == ["lag"]:
+            return self.core.leadership.records_lag()
         if kind == HOLD_QUERY and [*map(type, values)] == [str, int]:
             return self._holds.hear(values[0], values[1], self.core.gaps)
         if kind == "change_nodes":

@@ -41,6 +41,7 @@ from replicated_exchange.posttrade.gateway_port import (
     Refusal,
 )
 from replicated_exchange.posttrade.gateway_roles import GatewayRoles
+from replicated_exchange.posttrade.lag_reports import LagReporter
 from replicated_exchange.posttrade.reports.entries import NEVER_SEQ
 from replicated_exchange.posttrade.reports.routes import OfAllStores, ReportRoutes
 from replicated_exchange.posttrade.restore_confirmation import Takeover
@@ -106,6 +107,8 @@ def server(config: Config, process: Process, holder: Holder | None = None) -> Po
             reports += holds
         elif holds:  # the other site has a store of its own, for which its nodes hold the events
             parts.append(HoldReporter(archive_location.archive_client(config, process), holds))
+        if system.owns_process():  # the parts of an embedded exchange do not compete for cores
+            parts.append(LagReporter(archive_location.archive_client(config, process), of_store))
         parts.append(_caretaker(config, process, of_store, parts, fence))
         for_web += ReportRoutes(
             store_location(config),

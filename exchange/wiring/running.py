@@ -350,25 +350,31 @@ async def _finishes_before(work: Awaitable[None], stop: asyncio.Event) -> bool:
     return False
 
 
+async def _differences(config: Config, process: Process, service: Any) -> list[str]:
+    held, wait_s, accounts = None, _POLL_S, config.by_name("accounts")
+    while held is None:
+        await asyncio.tasks.sleep(wait_s)  # a node that has just started may lack the last entries
+        wait_s = min(2 * wait_s, _LONGEST_POLL_S)
+        if process.kind is NODE:
+            held = outline(service.state)
+            held = held and held._replace(accounts=named_accounts(service.state, *accounts))
+        else:
+            with contextlib.suppress(Unreachable):
+                held = await Nodes(config, process).call(configuration, accounts)
+    # With thousands of instruments this takes longer than a node may block its loop.
+    return await asyncio.to_thread(differences, config, held)
+
+
 async def _log_differences(config: Config, process: Process, service: Any) -> None:
     """Log where the file differs from the cluster, once there is something to compare it with."""
     if process.kind not in (NODE, FIX, OUCH):
         return
-    held, wait_s, accounts = None, _POLL_S, config.by_name("accounts")
     try:
-        while held is None:
-            await asyncio.tasks.sleep(
-                wait_s
-            )  # a node that has just started may lack the last entries
-            wait_s = min(2 * wait_s, _LONGEST_POLL_S)
-            if process.kind is NODE:
-                held = outline(service.state)
-                held = held and held._replace(accounts=named_accounts(service.state, *accounts))
-            else:
-                with contextlib.suppress(Unreachable):
-                    held = await Nodes(config, process).call(configuration, accounts)
-        # With thousands of instruments this takes longer than a node may block its loop.
-        for sentence in await asyncio.to_thread(differences, config, held):
+        # A new exchange with many instruments takes its configuration in several log entries.
+        before, sentences = list[str](), await _differences(config, process, service)
+        while sentences and sentences != before:
+            before, sentences = sentences, await _differences(config, process, service)
+        for sentence in sentences:
             logger.warning("%s: %s", DIFFERS, sentence)
         if process.kind is NODE and (sentence := zone_warning(config, service.state.dates.zone)):
             logger.warning("%s", sentence)

@@ -26,6 +26,7 @@ from replicated_exchange.cluster.replica import Action
 from replicated_exchange.cluster.retention.client import ArchiveClient, Holding, NodeFailure
 from replicated_exchange.cluster.retention.keeper import Archived
 from replicated_exchange.cluster.server.small_files import write_file
+from replicated_exchange.cluster.storage.event_store import Record
 from replicated_exchange.oms.calendar import Calendar
 from replicated_exchange.oms.settlement_dates import date_text
 from replicated_exchange.posttrade.archive.actions import with_details
@@ -365,10 +366,12 @@ class Archiver:
         Return the node that was read last."""
         node_id, chosen_s, polled = holding.node_id, system.monotonic(), first
         while True:
-            facts, records = await self._nodes.records(node_id, first)
-            is_same = (facts.cluster_id, facts.gaps) == (leader.cluster_id, leader.gaps)
-            if not is_same or facts.last < first - 1:
-                raise NodeFailure(f"node {node_id} is behind, or has been restored")
+            try:
+                facts, records = await self._records(node_id, first, leader)
+            except NodeFailure:  # the draft may have the events of hours, so ask once more
+                _, holdings = await self._nodes.holdings()
+                node_id, chosen_s = _best(holdings, first).node_id, system.monotonic()
+                facts, records = await self._records(node_id, first, leader)
             if records:
                 if not await self._call(draft.add_events, records):
                     return node_id
@@ -388,6 +391,15 @@ class Archiver:
             if facts.standing is not Standing.FOLLOWS and system.monotonic() - chosen_s > _STAY_S:
                 _, holdings = await self._nodes.holdings()
                 node_id, chosen_s = _best(holdings, first).node_id, system.monotonic()
+
+    async def _records(
+        self, node_id: int, first: int, leader: LogFacts
+    ) -> tuple[LogFacts, list[Record]]:
+        facts, records = await self._nodes.records(node_id, first)
+        is_same = (facts.cluster_id, facts.gaps) == (leader.cluster_id, leader.gaps)
+        if not is_same or facts.last < first - 1:
+            raise NodeFailure(f"node {node_id} is behind, or has been restored")
+        return facts, records
 
     async def _report(self) -> None:
         end, last = Archived(), self._last_own

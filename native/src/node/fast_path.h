@@ -72,7 +72,7 @@
     X(Leadership, _cpu_clock_ns) X(Leadership, _first_waiting_s) X(Leadership, _in_flight)         \
     X(Leadership, _is_quick) X(Leadership, _propose_scheduled) X(Leadership, _proposed_s)          \
     X(Leadership, _service_is_slow) X(Leadership, _stop) X(Leadership, _transfer_to)               \
-    X(Leadership, recent_cpu)                                                                      \
+    X(Leadership, _is_spaced) X(Leadership, recent_cpu)                                            \
     X(NodeClock, _last_ns) X(NodeClock, _last_steady_ns) X(NodeClock, _limit_ns)                   \
     X(NodeClock, _offset_ns) X(NodeClock, _steady_clock_ns) X(NodeClock, _wall_clock_ns)           \
     X(NodeClock, agrees) X(NodeClock, knows_time)                                                  \

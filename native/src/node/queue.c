@@ -246,7 +246,8 @@ static PyObject *take_batch(FastPath *way, PyObject *now_ns)
 static bool only_serves(const FastPath *way)
 {
     return way->is_open && is_leader(way) && MY(Leadership, _transfer_to) == Py_None &&
-           MY(Leadership, _stop) == Py_None && whole(MY(RaftCore, stop_index)) == 0 &&
+           MY(Leadership, _stop) == Py_None && !is_true(MY(Leadership, _is_spaced)) &&
+           whole(MY(RaftCore, stop_index)) == 0 &&
            whole(MY(Replica, rules)) >= whole(MY(Upgrades, oldest));
 }
 

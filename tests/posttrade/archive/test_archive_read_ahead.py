@@ -13,7 +13,7 @@ import pytest
 from archive_lab import archive_lab
 
 from replicated_exchange.cluster.codec import LogFacts, Standing, pack
-from replicated_exchange.cluster.retention.client import NodeFailure
+from replicated_exchange.cluster.retention.client import ArchiveClient, NodeFailure
 from replicated_exchange.cluster.storage.event_store import Record
 from replicated_exchange.exchange.data_files import unknown_files
 from replicated_exchange.harness.local import wait_for
@@ -125,3 +125,25 @@ async def test_the_archive_keeps_up_beside_slow_segments_and_loses_nothing(tmp_p
         assert [(n, one.time_ns, event) for one in batches for n, event in one.events] == events
         await lab.verb("archive", "verify")
         assert not list(lab.config.data_dir.glob("posttrade/archive/draft-*/*"))
+
+
+@pytest.mark.embedded
+async def test_a_node_that_fails_to_answer_does_not_cost_the_draft(tmp_path, monkeypatch):
+    records, asked, failures = ArchiveClient.records, [], []
+
+    async def failing_records(nodes, node_id, first):
+        asked.append(first)
+        if failures:
+            raise failures.pop()
+        return await records(nodes, node_id, first)
+
+    monkeypatch.setattr(ArchiveClient, "records", failing_records)
+    async with archive_lab(tmp_path, {"archive.folder": '"archive"'}) as lab:
+        await lab.start()
+        await lab.trade(3)
+        await wait_for(lambda: asked and asked[-1] > 1, "the draft has events", 30)
+        failures.append(NodeFailure("it is busy"))
+        await wait_for(lambda: not failures, "the node has failed", 30)
+        await lab.trade(3)
+        await asyncio.sleep(2)
+        assert asked == sorted(asked)
