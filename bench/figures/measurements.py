@@ -44,7 +44,6 @@ MEASUREMENTS: Final = {
     "failover, partition": f"{FAILOVER} --fault partition",
     "failover, gateway": f"{FAILOVER} --fault gateway",
     "recovery": f"{_BENCH} recovery --orders 1000000 --symbols 100 --special 5",
-    "recovery, large": f"{_BENCH} recovery --orders 10000000 --symbols 1000 --seconds 1",
     "partitions": f"{_BENCH} partitions --only scaling --only waits --seconds 4",
     "engine": _ENGINE,
     "engine, Python": f"EXCHANGE_PYTHON_ONLY=1 {_ENGINE}",

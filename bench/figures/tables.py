@@ -202,13 +202,13 @@ def _others(run: Facts) -> Rows:
     feed = run["fanout"]
     on_line_a = _p50_p99(feed["commit_to_socket_us"]["A"])
     yield _command(feed), f"From the commit to a subscriber's socket on line A: {on_line_a}."
-    for node in (run["recovery"], run["recovery, large"]):
-        yield (
-            _command(node),
-            f"The snapshot has {rounded(node['snapshot_bytes'] / 1e6)} MB, and takes "
-            f"{rounded(node['snapshot_cpu_s'])} s of CPU time to write. A node loads it, replays "
-            f"{node['commands']:,} requests and is back in {rounded(node['restart_s'])} s.",
-        )
+    node = run["recovery"]
+    yield (
+        _command(node),
+        f"The snapshot has {rounded(node['snapshot_bytes'] / 1e6)} MB, and takes "
+        f"{rounded(node['snapshot_cpu_s'])} s of CPU time to write. A node loads it, replays "
+        f"{node['commands']:,} requests and is back in {rounded(node['restart_s'])} s.",
+    )
     rate = rounded(run["reader"]["catch_up_events_per_s"])
     yield _command(run["reader"]), f"An `EventReader` catches up at {rate} events/s."
     store = run["store"]
