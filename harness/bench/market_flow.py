@@ -416,7 +416,12 @@ class MarketFlow:
     def _rejected(self) -> Request:
         """An order with one of the usual mistakes."""
         book, mistake = self._books[self._any_instrument()], int(self._random() * 4)
-        order = self._order(book, BID, book.middle - self._depth())
+        if mistake == 3:  # more shares than the account owns
+            # This gives a margin account. A busy cash account owns so many after some minutes.
+            order = self._order(book, OFFER, book.middle + self._depth(), 400_000)
+            order.fields = self._fields(order, SELL)
+        else:
+            order = self._order(book, BID, book.middle - self._depth())
         order.note = Note.REJECTED
         prices = ""
         if mistake == 0:  # outside the band
@@ -426,8 +431,4 @@ class MarketFlow:
             prices = f"40=2\x0144={format_price(order.price * TICK + TICK // 2)}\x01"
         elif mistake == 2:  # above the account's limit for one order
             order.quantity = 900_000
-        else:  # more shares than the account owns
-            order.price = book.middle + self._depth()
-            order.quantity = 400_000
-            order.fields = self._fields(order, SELL)
         return self._enter(order, prices=prices)

@@ -62,6 +62,14 @@ def test_the_special_requests_have_their_shares():
     assert any(each.note is Note.FIRST for each in requests[-100:])
 
 
+def test_no_cash_account_sends_the_oversized_sale_because_it_may_come_to_own_the_shares():
+    population = Population(ALL_PROPERTIES, 20, 100)
+    sales = [each.body for each in requests_of(*Property) if each.quantity == 400_000]
+    accounts = {int(body.split("\x011=BENCH")[1].split("\x01")[0]) - 1 for body in sales}
+    assert len(accounts) > 20
+    assert not any(map(population.is_cash, accounts))
+
+
 @pytest.mark.parametrize(
     ("trait", "text"),
     [("accounts", "\x011="), ("parties", "453="), ("gtd", "126="), ("stops", "\x0199=")],
