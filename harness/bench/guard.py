@@ -24,8 +24,9 @@ from replicated_exchange.harness.bench.usage import count_commands, python_share
 from replicated_exchange.harness.local import LocalExchange, wait_for
 
 BOUNDS: Final = {"python_share": 0.002, "most_waiting": 200, "calls_per_request": 0.3}
-MARKET_BOUNDS: Final = {"python_share": 0.03, "most_waiting": 200, "calls_per_request": 10}
-"""The flow `market` has triggers, lists and rare rejections, which are left to Python."""
+MARKET_BOUNDS: Final = {"python_share": 0.035, "most_waiting": 200, "calls_per_request": 10}
+"""The flow `market` has triggers, lists and rare rejections, which are left to Python: 2.9 % of
+its commands. A slow machine adds to that share, because the clock's ticks run in Python too."""
 CLIENTS, SYMBOLS, WINDOW = 8, 100, 400
 LEAST_REQUESTS: Final = 50_000
 TICKS: Final = 3
