@@ -176,7 +176,9 @@ async def test_an_exchange_that_runs_and_one_that_is_stopped_are_compared(tmp_pa
         assert check_config() == stopped
         rows = {row["comp_id"]: row["state"] for row in await exchange.verb("sessions")}
         assert (rows["CLIENT10"], rows["CLIENT1"]) == ("unknown", "disconnected")
-        await exchange.settle()
         for name in ("node-1", "gateway-fix", "gateway-ouch-1"):
-            log = (tmp_path / "data" / "log" / f"{name}.log").read_text()
-            assert [sentence for sentence in expected if sentence not in log] == [], name
+            log = tmp_path / "data" / "log" / f"{name}.log"
+            await exchange.until(
+                lambda log=log: all(sentence in log.read_text() for sentence in expected),
+                f"{name} has logged each difference",
+            )
