@@ -7,12 +7,14 @@ import subprocess
 import sys
 import time
 from contextlib import ExitStack
+from functools import partial
 
 import pytest
 from bus_lab import ROOT, accounts_of, check_records, committed, random_history, validate
 
 from replicated_exchange.cluster.gaps import Gaps
 from replicated_exchange.harness.deadlines import scaled, strict
+from replicated_exchange.oms.queries.standing import has_mandate
 from replicated_exchange.posttrade.bus.bridge import Bridge
 from replicated_exchange.posttrade.bus.nodes import History
 from replicated_exchange.posttrade.bus.settings import BusSettings
@@ -28,6 +30,7 @@ class ListedNodes:
         self.exchange_id, self.later_ns = exchange_id, later_ns
         self.symbols = lambda: {v.stock_locate: k for k, v in machine.state.listings.items()}
         self.accounts = accounts_of(machine)
+        self.has_mandate = partial(has_mandate, machine.state, "*")
 
     def account_of(self, session):
         return self.accounts.get(session, "")
