@@ -59,10 +59,10 @@ docs: $(VENV)/.docs  ## build the manual as a site with search; fails on a broke
 	@echo "make: read it at http://localhost:8000 after: $(PYTHON) -m http.server -b localhost -d build/manual/site"
 
 reference: $(VENV)/.runtime  ## write the generated pages of the manual again
-	$(BIN)/python -m replicated_exchange.exchange.command_reference
+	$(BIN)/python -m replicated_exchange.exchange.command_line.command_reference
 	$(BIN)/exchange config keys > docs/reference/configuration.md
 	$(BIN)/exchange records events reference > docs/reference/event-types.md
-	$(BIN)/python -m replicated_exchange.exchange.reject_reasons > docs/reference/reject-reasons.md
+	$(BIN)/python -m replicated_exchange.exchange.command_line.reject_reasons > docs/reference/reject-reasons.md
 
 audit: $(VENV)/.audit  ## has a package of the image a known advisory?
 	$(BIN)/python deploy/audit.py

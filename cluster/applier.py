@@ -11,12 +11,12 @@ from pathlib import Path
 from typing import Any, Final, Protocol
 
 from replicated_exchange import native
-from replicated_exchange.cluster.access import Grant, narrowed
 from replicated_exchange.cluster.interface import AppliedBatch, EventSink
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.machine.garbage import EVENTS_PER_COLLECTION
+from replicated_exchange.cluster.members.access import Grant, narrowed
+from replicated_exchange.cluster.replication.traces import NodeTrace
 from replicated_exchange.cluster.snapshots.node_storage import EVENTS, NodeStorage
-from replicated_exchange.cluster.traces import NodeTrace
 
 RECENT_COMMITS: Final = 4_096
 

@@ -19,6 +19,7 @@ from operator import attrgetter
 from typing import Any, Final, NamedTuple
 
 from replicated_exchange import native
+from replicated_exchange.cluster.clocks.ticks import EARLY_S, until_tick_s
 from replicated_exchange.cluster.codec import (
     CLAIMED,
     FROM_OLDEST_EVENT,
@@ -45,14 +46,17 @@ from replicated_exchange.cluster.codec import (
     unpack_commands,
 )
 from replicated_exchange.cluster.codec import COMMANDS_PER_FRAME as COMMANDS_PER_FRAME  # noqa: PLC0414
-from replicated_exchange.cluster.directory import NodeDirectory, note_members, voters_among
 from replicated_exchange.cluster.errors import ClientRefused as ClientRefused  # noqa: PLC0414
 from replicated_exchange.cluster.errors import InvalidCommand
-from replicated_exchange.cluster.identity import listed
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.machine.timings import Timings
+from replicated_exchange.cluster.machine.waits import wait_at_most
+from replicated_exchange.cluster.members.identity import listed
+from replicated_exchange.cluster.network.directory import NodeDirectory, note_members, voters_among
+from replicated_exchange.cluster.network.resolver import Resolver
+from replicated_exchange.cluster.network.tcp import TcpConnection
 from replicated_exchange.cluster.reader import EventReader, Position
-from replicated_exchange.cluster.resolver import Resolver
+from replicated_exchange.cluster.replication.traces import ClientTrace
 from replicated_exchange.cluster.server import bugs
 from replicated_exchange.cluster.server.failures import report_failure, reports_disk_errors
 from replicated_exchange.cluster.server.tls import (
@@ -64,10 +68,6 @@ from replicated_exchange.cluster.server.tls import (
 )
 from replicated_exchange.cluster.service import Command, Event
 from replicated_exchange.cluster.settings import Address
-from replicated_exchange.cluster.tcp import TcpConnection
-from replicated_exchange.cluster.ticks import EARLY_S, until_tick_s
-from replicated_exchange.cluster.traces import ClientTrace
-from replicated_exchange.cluster.waits import wait_at_most
 from replicated_exchange.native.events import NumberedEvents
 
 _COMMAND_BYTES_MAX: Final = MAX_CLIENT_FRAME_BYTES - 32

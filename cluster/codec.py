@@ -37,7 +37,7 @@ TEMPORARY: Final = -1
 do not know this value ignore the frame, as they do a former leader's refusal."""
 MARK_STATE: Final = 0
 """Kind of the cluster command (MARK_STATE, mark_id): every node computes its state hash at this
-position of the log (cluster/hash_points.py)."""
+position of the log (cluster/replication/hash_points.py)."""
 
 IDENTIFY: Final = -1
 """Kind of the cluster command (IDENTIFY, cluster_id, members), with which the first leader records
@@ -45,7 +45,7 @@ the exchange that the log belongs to. Only the first one takes effect."""
 
 GRANT: Final = -2
 """Kind of the cluster command (GRANT, name, role, sessions), which sets the permissions of a client
-name (cluster/access.py)."""
+name (cluster/members/access.py)."""
 
 OPERATE: Final = -3
 """Kind of the cluster command (OPERATE, operator, reason, command): an operator's command with the
@@ -53,11 +53,11 @@ operator's name and reason. With TLS the leader appends the name in the sender's
 
 RENUMBER: Final = -4
 """Kind of the cluster command (RENUMBER, ..., loss), the first one after a loss of history: all
-numbers jump ahead (cluster/new_history.py). Only a leader makes it."""
+numbers jump ahead (cluster/replication/new_history.py). Only a leader makes it."""
 
 MEMBERS: Final = -5
 """Kind of the cluster command (MEMBERS, membership, operator, reason, certificate), which replaces
-the list of nodes (cluster/membership.py). Only a leader makes it."""
+the list of nodes (cluster/members/membership.py). Only a leader makes it."""
 
 STOP: Final = -6
 """Kind of the cluster command with the fields of MEMBERS that ends an epoch. It is alone in its

@@ -14,23 +14,30 @@ from collections.abc import Callable, Mapping
 from functools import partial
 from typing import Any, Protocol
 
-from replicated_exchange.cluster.access import Grant, Names
 from replicated_exchange.cluster.applier import Applier, CommandKeeper
-from replicated_exchange.cluster.availability import Availability, Objective
 from replicated_exchange.cluster.consensus.epochs import Site
 from replicated_exchange.cluster.consensus.founding import Founding
 from replicated_exchange.cluster.consensus.member import Consensus
-from replicated_exchange.cluster.election_record import ElectionRecord
 from replicated_exchange.cluster.gaps import Gaps
-from replicated_exchange.cluster.hash_points import StateHashes
-from replicated_exchange.cluster.identity import Identity, Introductions, check_identity, listed
 from replicated_exchange.cluster.interface import EventSink, LeaderTask, NodeRole
 from replicated_exchange.cluster.leader.leadership import Clients, Leadership
 from replicated_exchange.cluster.leader.member_changes import MemberChanges, WaitingSite
 from replicated_exchange.cluster.machine import system
-from replicated_exchange.cluster.member_view import MemberView
-from replicated_exchange.cluster.membership import Membership
-from replicated_exchange.cluster.replica import ClientRecord
+from replicated_exchange.cluster.members.access import Grant, Names
+from replicated_exchange.cluster.members.identity import (
+    Identity,
+    Introductions,
+    check_identity,
+    listed,
+)
+from replicated_exchange.cluster.members.membership import Membership
+from replicated_exchange.cluster.monitoring.availability import Availability, Objective
+from replicated_exchange.cluster.monitoring.election_record import ElectionRecord
+from replicated_exchange.cluster.replication.hash_points import StateHashes
+from replicated_exchange.cluster.replication.member_view import MemberView
+from replicated_exchange.cluster.replication.replica import ClientRecord
+from replicated_exchange.cluster.replication.traces import NodeTrace
+from replicated_exchange.cluster.replication.upgrades import Upgrades
 from replicated_exchange.cluster.runtime import Message, Runtime
 from replicated_exchange.cluster.service import Service
 from replicated_exchange.cluster.settings import NodeSettings
@@ -44,8 +51,6 @@ from replicated_exchange.cluster.storage.marker import (
     write_marker,
 )
 from replicated_exchange.cluster.storage.segment import JournalError
-from replicated_exchange.cluster.traces import NodeTrace
-from replicated_exchange.cluster.upgrades import Upgrades
 
 logger = system.logger(__name__)
 

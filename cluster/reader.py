@@ -28,12 +28,12 @@ from replicated_exchange.cluster.codec import (
     decode_log_answer,
 )
 from replicated_exchange.cluster.codec import Position as Position  # noqa: PLC0414
-from replicated_exchange.cluster.directory import note_members, voters_among
 from replicated_exchange.cluster.errors import ClientRefused, NoQuorum, Unreachable, no_node_answers
 from replicated_exchange.cluster.gaps import Gaps
-from replicated_exchange.cluster.kept_connections import QueryConnection, borrowed
 from replicated_exchange.cluster.machine import system
-from replicated_exchange.cluster.resolver import Resolver
+from replicated_exchange.cluster.network.directory import note_members, voters_among
+from replicated_exchange.cluster.network.kept_connections import QueryConnection, borrowed
+from replicated_exchange.cluster.network.resolver import Resolver
 from replicated_exchange.cluster.server.tls import dial_options, reason
 from replicated_exchange.cluster.service import Event
 from replicated_exchange.cluster.settings import Address

@@ -12,12 +12,12 @@ from collections.abc import Callable, Iterable, Mapping
 from typing import Any, Protocol, TypeVar
 
 from replicated_exchange.cluster.fast_path import FastPath
-from replicated_exchange.cluster.identity import Introductions
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.machine.forks import Done, Forks
+from replicated_exchange.cluster.members.identity import Introductions
+from replicated_exchange.cluster.network.transport import PeerLink, PeerNetwork
 from replicated_exchange.cluster.settings import Address, NodeSettings
 from replicated_exchange.cluster.storage.journal import FlushDone, FlushJob, FlushThread, Journal
-from replicated_exchange.cluster.transport import PeerLink, PeerNetwork
 
 T = TypeVar("T")
 Message = dict[str, Any]

@@ -54,7 +54,8 @@ class Operated(NamedTuple):
     record: tuple[Any, ...] = ()
     """Plain values of bounded size that the nodes keep with the action, such as its outcome."""
     node_changes: Sequence[tuple[Any, ...]] = ()
-    """(added, removed, vote) of the changes of nodes that start now (cluster/node_plans.py)."""
+    """(added, removed, vote) of the changes of nodes that start now
+    (cluster/replication/node_plans.py)."""
 
 
 class Secrets(NamedTuple):
@@ -96,8 +97,8 @@ class NewCommand(NamedTuple):
 
 
 class ServiceAccess:
-    """What the roles (cluster/access.py) need to know about a service. The defaults are those of a
-    service without people who log in."""
+    """What the roles (cluster/members/access.py) need to know about a service. The defaults are
+    those of a service without people who log in."""
 
     login_owners: ClassVar[Mapping[str, str]] = {}
     """By role: the owner of the events that hold the credentials of its users. Only a client of
@@ -162,7 +163,7 @@ class Service(ABC):
     """Entries of this and all later versions are applied by their own version's rules."""
     shared_rules_version: ClassVar[int | None] = None
     """Under this and all later versions, this program can run in one cluster with any other that
-    knows the version (cluster/upgrades.py). None: only under `rules_version`."""
+    knows the version (cluster/replication/upgrades.py). None: only under `rules_version`."""
     holding_rules_version: ClassVar[int] = 0
     """Programs that know this version know `hold`, and apply it under all rules."""
     empty_rules_version: ClassVar[int | None] = None
@@ -287,7 +288,7 @@ class Service(ABC):
 
     def hold(self, gap: tuple[int, int], loss: Loss, now_ns: int) -> list[Event]:
         """Follows `renumber` if acknowledged commands may be lost. Start nothing irreversible until
-        an operator confirms the gap (cluster/confirmed_losses.py)."""
+        an operator confirms the gap (cluster/replication/confirmed_losses.py)."""
         return []
 
     def is_holding(self) -> bool:
@@ -311,7 +312,7 @@ class Service(ABC):
 
     follows_outage: Callable[[int], bool] = staticmethod(lambda now_ns: False)
     """A node that leads sets this function for `urgent_command`. It returns whether an entry of
-    that time would be the first after an outage (cluster/outages.py)."""
+    that time would be the first after an outage (cluster/replication/outages.py)."""
 
     def is_new(self) -> bool:
         """Whether the first commands of a new cluster are still missing (NodeSettings)."""

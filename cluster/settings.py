@@ -9,11 +9,11 @@ from typing import Annotated, Final, NamedTuple
 
 from msgspec import Meta
 
-from replicated_exchange.cluster.access import Grant
-from replicated_exchange.cluster.identity import Identity
 from replicated_exchange.cluster.machine.address import Address as Address  # noqa: PLC0414  its public name is here
-from replicated_exchange.cluster.membership import Membership, Safety
-from replicated_exchange.cluster.membership import WaitForDisk as WaitForDisk  # noqa: PLC0414
+from replicated_exchange.cluster.members.access import Grant
+from replicated_exchange.cluster.members.identity import Identity
+from replicated_exchange.cluster.members.membership import Membership, Safety
+from replicated_exchange.cluster.members.membership import WaitForDisk as WaitForDisk  # noqa: PLC0414
 from replicated_exchange.cluster.service import Command
 
 HTTP_IDLE_S: Final = 15.0
@@ -30,7 +30,7 @@ NO_KEY: Final = "no key"
 """The field is not a key of the file."""
 
 OUTAGE_S: Final = 3.0
-"""A cluster that has had no leader for longer was away (cluster/outages.py)."""
+"""A cluster that has had no leader for longer was away (cluster/replication/outages.py)."""
 
 
 class Text(NamedTuple):
@@ -63,7 +63,7 @@ class TlsSettings:
     private_key: Path
     authority: Path
     has_roles: bool = False
-    """Whether the client port limits each name to its role (cluster/access.py)."""
+    """Whether the client port limits each name to its role (cluster/members/access.py)."""
 
 
 @dataclass(frozen=True)

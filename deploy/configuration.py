@@ -11,7 +11,7 @@ from dataclasses import replace
 from pathlib import Path, PurePath
 from typing import Any, Final
 
-from replicated_exchange.cluster.access import EVERYBODY
+from replicated_exchange.cluster.members.access import EVERYBODY
 from replicated_exchange.cluster.server.small_files import write_file
 from replicated_exchange.cluster.settings import Address
 from replicated_exchange.exchange.config.file import Config, load
@@ -20,8 +20,13 @@ from replicated_exchange.exchange.config.members import DropCopySessionSection
 from replicated_exchange.exchange.config.process_table import MARKET_DATA, NODE, Process
 from replicated_exchange.exchange.config.sections import Addresses
 from replicated_exchange.exchange.config.text import default_text
+from replicated_exchange.exchange.folders.new_folder import (
+    RETENTIONS,
+    SPARES,
+    WITH_ARCHIVE,
+    new_config,
+)
 from replicated_exchange.exchange.monitoring.files import File, Setup, files, watched
-from replicated_exchange.exchange.new_folder import RETENTIONS, SPARES, WITH_ARCHIVE, new_config
 from replicated_exchange.marketdata.settings import LOOPBACK
 
 PATH: Final = Path(__file__).with_name("exchange.toml")

@@ -34,7 +34,7 @@ from replicated_exchange.exchange.config.process_table import (
     RELAY,
     Process,
 )
-from replicated_exchange.exchange.new_folder import new_config
+from replicated_exchange.exchange.folders.new_folder import new_config
 from replicated_exchange.oms.commands.partitions import PARTITIONS_MAX
 
 FOLDER: Final = USUAL_PATH.with_name("partitions")

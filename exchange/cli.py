@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from replicated_exchange.exchange.loading import loading, skip_last_collections
+from replicated_exchange.exchange.machine.loading import loading, skip_last_collections
 
 with loading():
     import io
     import sys
 
-    from replicated_exchange.exchange.command_tree import cli
+    from replicated_exchange.exchange.command_line.command_tree import cli
     from replicated_exchange.exchange.exit_codes import exit_code_of
 
 __all__ = ["cli", "main"]

@@ -14,18 +14,18 @@ import sys
 from pathlib import Path
 from typing import Final
 
-from replicated_exchange.cluster.access import OPERATOR
+from replicated_exchange.cluster.members.access import OPERATOR
 from replicated_exchange.cluster.server.small_files import is_missing_or_empty, write_file
-from replicated_exchange.exchange.certificates import (
+from replicated_exchange.exchange.config.file import Config, load
+from replicated_exchange.exchange.config.process_table import NODE
+from replicated_exchange.exchange.config.settings import AUTHORITY, certificate_names
+from replicated_exchange.exchange.folders.certificates import (
     Issued,
     issue,
     load_authority,
     make_authority,
     save,
 )
-from replicated_exchange.exchange.config.file import Config, load
-from replicated_exchange.exchange.config.process_table import NODE
-from replicated_exchange.exchange.config.settings import AUTHORITY, certificate_names
 
 AUTHORITY_FOLDER: Final = "authority"
 _KEY_MODE: Final = 0o640

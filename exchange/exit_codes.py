@@ -10,8 +10,8 @@ from typing import Final
 
 import click
 
-from replicated_exchange.exchange import streams
-from replicated_exchange.exchange.command_tree import cli
+from replicated_exchange.exchange.command_line.command_tree import cli
+from replicated_exchange.exchange.terminal import streams
 
 _EXIT_USAGE: Final = 2
 _EXIT_INTERRUPTED: Final = 130
@@ -55,7 +55,7 @@ def _explain(error: BaseException) -> int:
     from replicated_exchange.exchange.commands import options
     from replicated_exchange.exchange.config.errors import ConfigError
     from replicated_exchange.exchange.config.exposure import Unsafe
-    from replicated_exchange.exchange.output import program, say
+    from replicated_exchange.exchange.terminal.output import program, say
     from replicated_exchange.posttrade.consumer import OutOfReach
 
     def end(sentence: str, code: int) -> int:

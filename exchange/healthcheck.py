@@ -49,7 +49,7 @@ def own_urls() -> tuple[Path, list[str]]:
     """The folder of the pid files, and the /healthz URL of every process of ./exchange.toml that
     runs here. Raises ValueError if there is none, or ConfigError."""
     from replicated_exchange.exchange.config.file import load
-    from replicated_exchange.exchange.processes import running_pid
+    from replicated_exchange.exchange.machine.processes import running_pid
 
     config = load(None)
     running = [

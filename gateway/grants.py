@@ -1,7 +1,7 @@
 """A gateway serves the clients that its grant covers, and the others wait.
 
-The nodes refuse a connection that names one session without a grant (cluster/access.py). So a
-gateway asks which of its sessions these are, and leaves them out as if its file lacked them. It
+The nodes refuse a connection that names one session without a grant (cluster/members/access.py). So
+a gateway asks which of its sessions these are, and leaves them out as if its file lacked them. It
 takes them like new clients (gateway/reload.py) once they are granted.
 """
 
@@ -11,7 +11,7 @@ import dataclasses
 from collections.abc import Awaitable, Callable, Collection, Sequence
 from typing import Any, Final, TypeAlias, TypeVar
 
-from replicated_exchange.cluster.access import UNGRANTED_QUERY
+from replicated_exchange.cluster.members.access import UNGRANTED_QUERY
 from replicated_exchange.gateway.settings import ProcessSettings
 
 Ask: TypeAlias = Callable[..., Awaitable[Any]]

@@ -18,9 +18,9 @@ from prometheus_client.core import (
 from prometheus_client.registry import Collector
 
 from replicated_exchange import native
-from replicated_exchange.cluster import process_metrics
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.machine.timings import Timings
+from replicated_exchange.cluster.monitoring import process_metrics
 from replicated_exchange.cluster.node.metrics import CONTENT_TYPE
 from replicated_exchange.cluster.server.disk_reserve import RESERVE
 from replicated_exchange.cluster.server.http_library import web

@@ -8,12 +8,12 @@ from collections.abc import Callable, Collection
 from typing import Any, Final, Generic, NamedTuple, NotRequired, TypedDict, TypeVar
 
 from replicated_exchange.cluster.client import ClusterClient, QueueFull
+from replicated_exchange.cluster.network.tcp import TcpConnection
 from replicated_exchange.cluster.server.admission.password_checks import (
     PasswordChecks,
     RunAside,
     a_turn_later,
 )
-from replicated_exchange.cluster.tcp import TcpConnection
 from replicated_exchange.gateway.outage import OutageMonitor
 from replicated_exchange.gateway.read_ahead import ReadAhead
 from replicated_exchange.oms.commands import CloseSession, CommandKind

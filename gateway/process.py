@@ -390,8 +390,8 @@ class GatewayProcess(ABC, Generic[Settings]):
         return web.json_response(self._order_entry.session_facts())
 
     async def _traces(self, request: web.Request) -> web.Response:
-        """The newest ClientSamples of cluster/traces.py, without those up to the parameter `after`,
-        which is a trace id. They hold no content of an order."""
+        """The newest ClientSamples of cluster/replication/traces.py, without those up to the
+        parameter `after`, which is a trace id. They hold no content of an order."""
         assert self._cluster is not None, "start() comes first"
         after, samples = request.query.get("after"), reversed(self._cluster.trace.samples)
         return web.json_response([*takewhile(lambda each: each.trace_id != after, samples)][::-1])

@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import Callable
 from typing import Final
 
-from replicated_exchange.cluster.ticks import until_tick_s
+from replicated_exchange.cluster.clocks.ticks import until_tick_s
 from replicated_exchange.gateway.outage import TICKS_PER_S
 
 _TICK_S: Final = 1 / TICKS_PER_S

@@ -13,7 +13,7 @@ from contextlib import AsyncExitStack
 from pathlib import Path
 from typing import Any
 
-from replicated_exchange.exchange.output import print_table, program, say
+from replicated_exchange.exchange.terminal.output import print_table, program, say
 from replicated_exchange.harness.drill.control import LocalControl
 from replicated_exchange.harness.drill.faults import Faults
 from replicated_exchange.harness.drill.observer import ClusterObserver

@@ -20,25 +20,25 @@ from replicated_exchange.cluster.machine.build import run_module
 from replicated_exchange.cluster.settings import Address
 from replicated_exchange.cluster.tools.admin import state_hash
 from replicated_exchange.embedded.ports import NoFreePorts, free_base_port
-from replicated_exchange.exchange import pairs
 from replicated_exchange.exchange.config import file as configuration
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.config.keys import toml_text
 from replicated_exchange.exchange.config.partitions import ports_of_partitions
 from replicated_exchange.exchange.config.process_table import Process
 from replicated_exchange.exchange.config.settings import client_tls, node_addresses
-from replicated_exchange.exchange.http_client import leader_of, node_statuses
-from replicated_exchange.exchange.new_folder import SPARES, write_exchange_folder
-from replicated_exchange.exchange.output import say
-from replicated_exchange.exchange.processes import (
+from replicated_exchange.exchange.connections import pairs
+from replicated_exchange.exchange.connections.http_client import leader_of, node_statuses
+from replicated_exchange.exchange.folders.new_folder import SPARES, write_exchange_folder
+from replicated_exchange.exchange.machine.processes import (
     command_line,
     find_process,
     has_started,
     running_pid,
     traders_line,
 )
-from replicated_exchange.exchange.traders_status import NAME as TRADERS
-from replicated_exchange.exchange.tuning import environment_of
+from replicated_exchange.exchange.machine.tuning import environment_of
+from replicated_exchange.exchange.status.traders_status import NAME as TRADERS
+from replicated_exchange.exchange.terminal.output import say
 from replicated_exchange.harness.deadlines import on_this_loop, scaled, strict
 
 READY_TIMEOUT_S = 60.0

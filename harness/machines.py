@@ -29,7 +29,7 @@ from pathlib import Path
 from replicated_exchange.exchange.config import file as configuration
 from replicated_exchange.exchange.config.keys import toml_text
 from replicated_exchange.exchange.config.sections import Addresses
-from replicated_exchange.exchange.new_folder import write_exchange_folder
+from replicated_exchange.exchange.folders.new_folder import write_exchange_folder
 from replicated_exchange.harness.local import SeparateExchange, wait_for
 
 EDGE = 0

@@ -6,8 +6,8 @@ import contextlib
 from collections.abc import Sequence
 from typing import Any
 
-from replicated_exchange.exchange.http_client import get_json
-from replicated_exchange.exchange.journals import read_journals
+from replicated_exchange.exchange.connections.http_client import get_json
+from replicated_exchange.exchange.folders.journals import read_journals
 from replicated_exchange.harness.capture import FeedCapture
 from replicated_exchange.harness.deadlines import scaled
 from replicated_exchange.harness.local import LocalExchange, LocalExchangeError, wait_for

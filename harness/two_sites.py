@@ -29,7 +29,7 @@ from typing import Any, Final
 from replicated_exchange.cluster.machine.build import run_module
 from replicated_exchange.exchange.config.file import FILE_NAME, Config, load
 from replicated_exchange.exchange.config.keys import toml_text
-from replicated_exchange.exchange.new_folder import write_exchange_folder
+from replicated_exchange.exchange.folders.new_folder import write_exchange_folder
 from replicated_exchange.harness.local import COMMON_CHANGES, WITH_POST_TRADE, SeparateExchange
 from replicated_exchange.harness.machines import (
     CLONE_NEWNET,

@@ -14,7 +14,7 @@ from typing import Any, Final
 from replicated_exchange.clients.fix_client import FixClient, new_order_single
 from replicated_exchange.cluster.tools.admin import ask_leader
 from replicated_exchange.exchange.config.settings import node_addresses
-from replicated_exchange.exchange.output import print_table, program, say
+from replicated_exchange.exchange.terminal.output import print_table, program, say
 from replicated_exchange.harness.demo import on_interrupt
 from replicated_exchange.harness.local import (
     WITH_FIX_MARKET_DATA,

@@ -11,7 +11,7 @@ from typing import Final
 
 from replicated_exchange.cluster.client import ClusterClient
 from replicated_exchange.cluster.machine import system
-from replicated_exchange.cluster.waits import wait_at_most
+from replicated_exchange.cluster.machine.waits import wait_at_most
 
 QUIET_S: Final = 2.5
 """Without a position for this long, the leader has had a quiet second."""

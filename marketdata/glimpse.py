@@ -18,8 +18,8 @@ import asyncio
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from replicated_exchange.cluster.access import Names
 from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.members.access import Names
 from replicated_exchange.marketdata.depth import MarketDepth
 from replicated_exchange.marketdata.settings import GlimpseSettings
 from replicated_exchange.marketdata.soup_port import (

@@ -14,10 +14,10 @@ from collections.abc import Callable, Sequence
 from typing import Protocol
 
 from replicated_exchange.cluster.client import ClusterClient
+from replicated_exchange.cluster.clocks.ticks import next_tick
 from replicated_exchange.cluster.gaps import Gap
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.server.tasks import Tasks
-from replicated_exchange.cluster.ticks import next_tick
 from replicated_exchange.marketdata.activity import LogActivity
 from replicated_exchange.marketdata.arrivals import Arrivals
 from replicated_exchange.marketdata.candles.history import TradeHistory

@@ -26,10 +26,10 @@ from itertools import takewhile
 from typing import NamedTuple
 
 from replicated_exchange import native
+from replicated_exchange.cluster.clocks.ticks import until_tick_s
 from replicated_exchange.cluster.gaps import Gap
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.settings import Address
-from replicated_exchange.cluster.ticks import until_tick_s
 from replicated_exchange.marketdata.rerequest import ReRequestClient
 from replicated_exchange.marketdata.settings import LineSettings
 from replicated_exchange.protocols import itch50, moldudp64

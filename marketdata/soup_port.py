@@ -13,8 +13,8 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any, Generic, TypeVar, cast
 
-from replicated_exchange.cluster.access import Names
 from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.members.access import Names
 from replicated_exchange.cluster.server.admission.addresses import objection, origin
 from replicated_exchange.cluster.server.admission.password_checks import (
     RIGHT,

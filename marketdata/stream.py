@@ -21,11 +21,11 @@ from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
 from typing import Final
 
-from replicated_exchange.cluster.access import Names
+from replicated_exchange.cluster.clocks.ticks import next_tick
 from replicated_exchange.cluster.gaps import Gap
 from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.members.access import Names
 from replicated_exchange.cluster.server.tasks import Tasks
-from replicated_exchange.cluster.ticks import next_tick
 from replicated_exchange.marketdata.live_books import LiveBooks
 from replicated_exchange.marketdata.publisher import MAX_QUERY_MESSAGES
 from replicated_exchange.marketdata.settings import MarketDataSettings

@@ -22,7 +22,7 @@ from ipaddress import IPv4Address
 from typing import Any, Final
 
 from replicated_exchange.cluster.machine import system
-from replicated_exchange.cluster.resolver import Resolver
+from replicated_exchange.cluster.network.resolver import Resolver
 from replicated_exchange.cluster.server.lasting import LastingWarning
 from replicated_exchange.cluster.settings import Address
 from replicated_exchange.marketdata.settings import unicast_lines

@@ -12,9 +12,9 @@ from typing import Any, Final, TypeVar
 from replicated_exchange.cluster.codec import Refusal
 from replicated_exchange.cluster.errors import ClientRefused
 from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.machine.waits import attempt, wait_at_most
 from replicated_exchange.cluster.reader import Piece, Position, ReadBatch
 from replicated_exchange.cluster.server import bugs
-from replicated_exchange.cluster.waits import attempt, wait_at_most
 from replicated_exchange.posttrade.consumer import (
     Consumer,
     EventSource,

@@ -16,7 +16,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from enum import Enum, auto
 from typing import Final, NamedTuple
 
-from replicated_exchange.cluster.access import Names
+from replicated_exchange.cluster.members.access import Names
 from replicated_exchange.cluster.server.http_library import web
 from replicated_exchange.cluster.server.http_server import HttpServer
 from replicated_exchange.cluster.server.tls import Listener, PeerRefused, is_client, names_of

@@ -7,9 +7,9 @@ import contextlib
 from collections.abc import Awaitable, Callable
 from typing import Any, Final
 
-from replicated_exchange.cluster.access import EVERYBODY, Names, names_in
 from replicated_exchange.cluster.errors import ClientRefused
 from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.members.access import EVERYBODY, Names, names_in
 from replicated_exchange.oms.queries import catalog
 
 FRESH_S: Final = 5.0

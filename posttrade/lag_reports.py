@@ -6,7 +6,7 @@ from __future__ import annotations
 import asyncio
 from typing import Any, Final
 
-from replicated_exchange.cluster.access import HOLD_QUERY
+from replicated_exchange.cluster.members.access import HOLD_QUERY
 from replicated_exchange.cluster.retention.client import ArchiveClient
 from replicated_exchange.posttrade.follower import ConsumerRunner
 

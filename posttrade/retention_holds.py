@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
-from replicated_exchange.cluster.access import ARCHIVE_QUERY, HOLD_QUERY
+from replicated_exchange.cluster.members.access import ARCHIVE_QUERY, HOLD_QUERY
 from replicated_exchange.cluster.retention.client import ArchiveClient
 from replicated_exchange.posttrade.follower import ConsumerRunner
 

@@ -10,8 +10,9 @@ from prometheus_client import CollectorRegistry, generate_latest
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metric
 from prometheus_client.registry import Collector
 
-from replicated_exchange.cluster import process_metrics
 from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.machine.waits import attempt
+from replicated_exchange.cluster.monitoring import process_metrics
 from replicated_exchange.cluster.node.metrics import CONTENT_TYPE
 from replicated_exchange.cluster.server import bugs
 from replicated_exchange.cluster.server.failures import handle_failures, report_failure
@@ -19,7 +20,6 @@ from replicated_exchange.cluster.server.health import healthz, readiness
 from replicated_exchange.cluster.server.http_library import web
 from replicated_exchange.cluster.server.http_server import HttpServer
 from replicated_exchange.cluster.settings import Address
-from replicated_exchange.cluster.waits import attempt
 from replicated_exchange.posttrade.gateway_port import GatewayPort, answer_refusals
 from replicated_exchange.posttrade.restore_confirmation import Takeover
 

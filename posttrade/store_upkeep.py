@@ -9,8 +9,8 @@ from contextlib import closing, suppress
 from functools import partial
 from typing import Any, Final, TypeVar
 
+from replicated_exchange.cluster.clocks.long_stops import DAY_NS, kept_from_ns
 from replicated_exchange.cluster.errors import ClientRefused
-from replicated_exchange.cluster.long_stops import DAY_NS, kept_from_ns
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.reader import EventReader
 from replicated_exchange.oms.events import OrderListed

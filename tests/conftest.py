@@ -35,7 +35,7 @@ from replicated_exchange.cluster.server import tls
 from replicated_exchange.cluster.server.admission import passwords
 from replicated_exchange.cluster.server.disk_reserve import RESERVE
 from replicated_exchange.cluster.settings import TlsSettings
-from replicated_exchange.exchange.loading import loading
+from replicated_exchange.exchange.machine.loading import loading
 from replicated_exchange.oms.calendar import Calendar
 
 if TYPE_CHECKING:

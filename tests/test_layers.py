@@ -46,12 +46,12 @@ HOMES = {
     "struct": {"protocols", "cluster", "gateway.fix.session_layer", "harness.whole.disks"},
     "msgpack": {"cluster.codec", "native.events"},
     "msgspec": {
-        "cluster.availability",
+        "cluster.monitoring.availability",
         "cluster.codec",
-        "cluster.election_record",
-        "cluster.elections",
-        "cluster.membership",
-        "cluster.submissions",
+        "cluster.monitoring.election_record",
+        "cluster.monitoring.elections",
+        "cluster.members.membership",
+        "cluster.client_port.submissions",
         "cluster.sites",
         "harness.simulation.upgrades",
         "native.events",
@@ -76,7 +76,7 @@ HOMES = {
         "posttrade.bus",
         "posttrade.notifications.settings",
         "exchange.config",
-        "exchange.personal_data",
+        "exchange.folders.personal_data",
         "exchange.backups.saved_keys",
         "posttrade.surveillance.database",
     },
@@ -104,13 +104,13 @@ WITH_THE_REAL_SYSTEM = (
     "cluster.machine.system.",
     # What only a service with a process of its own uses:
     *("cluster.machine.forks.", "cluster.snapshots.replay_process.", "exchange.wiring.running."),
-    *("cluster.machine.priority.", "cluster.storage.journal.", "exchange.log."),
+    *("cluster.machine.priority.", "cluster.storage.journal.", "exchange.machine.log."),
     # Commands about the real machine, its processes and its terminal:
     *(
         "exchange.doctor.",
         "exchange.healthcheck.",
         "exchange.supervision.supervisor.",
-        "exchange.processes.",
+        "exchange.machine.processes.",
     ),
     *("exchange.console.", "exchange.commands.top.", "replicated_exchange.clients.loop_thread."),
     "exchange.backups.encryption.",  # its thread only feeds a pipe
@@ -122,10 +122,15 @@ STANDARD_STREAM = re.compile(
     r"\bsys\.std(in|out|err)\b|click\.(s?echo|confirm|File)\(|^ +print\((?!.*file=)", re.M
 )
 WITH_THE_REAL_STREAMS = (
-    *("exchange.streams.", "exchange.exit_codes."),
+    *("exchange.terminal.streams.", "exchange.exit_codes."),
     # Programs, and commands that an embedded exchange refuses:
     *("cluster.node.pages.", "cluster.snapshots.replay_process.", "posttrade.audit.signer."),
-    *("exchange.cli.", "exchange.container_", "exchange.healthcheck.", "exchange.reject_reasons."),
+    *(
+        "exchange.cli.",
+        "exchange.container_",
+        "exchange.healthcheck.",
+        "exchange.command_line.reject_reasons.",
+    ),
     *("exchange.console.", "exchange.commands.console.", "replicated_exchange.market.sniping."),
     *("exchange.supervision.", "exchange.commands.run.", "posttrade.consumer_process."),
 )
@@ -240,7 +245,7 @@ def test_services_take_clocks_chance_and_threads_from_their_system() -> None:
 
 @pytest.mark.slow
 def test_nothing_uses_the_streams_loggers_or_sleep_of_a_users_process() -> None:
-    """Use exchange/streams.py, system.logger, asyncio.tasks.sleep and http_library.py."""
+    """Use exchange/terminal/streams.py, system.logger, asyncio.tasks.sleep and http_library.py."""
     found = {
         f"{name}: {used[0]}"
         for pattern, exempt in ((OF_THE_USER, ()), (STANDARD_STREAM, WITH_THE_REAL_STREAMS))

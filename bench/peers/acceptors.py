@@ -14,7 +14,7 @@ from bench.peers.replicator import DRAIN_TIMEOUT_S, WARM_UP_S, Servers, eventual
 from replicated_exchange.clients.fix_client import BEGIN_STRING, TARGET_COMP_ID
 from replicated_exchange.cluster.settings import Address
 from replicated_exchange.embedded.ports import free_port
-from replicated_exchange.exchange.processes import cpu_seconds
+from replicated_exchange.exchange.machine.processes import cpu_seconds
 from replicated_exchange.harness.bench.audit import Audit
 from replicated_exchange.harness.bench.driver import Driver
 from replicated_exchange.harness.bench.figures import NS_PER_S, NS_PER_US, Facts, percentiles

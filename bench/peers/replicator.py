@@ -12,7 +12,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from pathlib import Path
 from typing import Any, Final, NamedTuple, Protocol
 
-from replicated_exchange.exchange.processes import cpu_seconds
+from replicated_exchange.exchange.machine.processes import cpu_seconds
 from replicated_exchange.harness.bench.figures import NS_PER_US, percentiles
 
 COMMAND_BYTES: Final = 48

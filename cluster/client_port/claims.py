@@ -2,7 +2,7 @@
 
 Each of the two claims the name. The leader opens the incarnation of one claimant when the holder
 has left or is silent. The timing decides only who serves: every opening makes the log drop the
-commands of the process before (cluster/replica.py).
+commands of the process before (cluster/replication/replica.py).
 
 Time is counted in ticks, so a leader that was paused blames no holder for its own pause.
 """
@@ -15,7 +15,7 @@ from typing import Final, Generic, Protocol, TypeVar
 
 from replicated_exchange.cluster.codec import CLAIMED, Claim
 from replicated_exchange.cluster.machine import system
-from replicated_exchange.cluster.replica import ClientRecord
+from replicated_exchange.cluster.replication.replica import ClientRecord
 from replicated_exchange.cluster.runtime import Runtime, Timer
 
 _TICK_S: Final = 0.1

@@ -10,7 +10,6 @@ from collections.abc import Callable, Iterable
 from typing import Any, Final
 
 from replicated_exchange import native
-from replicated_exchange.cluster.access import EventFilter
 from replicated_exchange.cluster.client_port.event_frames import (
     Outgoing,
     event_frames,
@@ -20,6 +19,7 @@ from replicated_exchange.cluster.client_port.turns import Turns
 from replicated_exchange.cluster.codec import FROM_OLDEST_EVENT, NOT_KEPT, Hello, Refusal
 from replicated_exchange.cluster.interface import AppliedBatch
 from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.members.access import EventFilter
 from replicated_exchange.cluster.storage.event_store import EventStore, EventStoreError
 
 CATCH_UP_EVENTS: Final = 2000

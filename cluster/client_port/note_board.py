@@ -2,16 +2,16 @@
 
 A successor has the same client ID: the process after the loss of its folder, or its twin at the
 other site. Notes stay in memory and reach neither the log nor a disk, so they may hold secrets, and
-their writers repeat them (cluster/notes.py). With TLS, only the certificate of that client ID
-writes and reads them. Every role may list them, which shows only the numbers of their labels,
-and read those of the subject DIGESTS.
+their writers repeat them (cluster/client_port/notes.py). With TLS, only the certificate of that
+client ID writes and reads them. Every role may list them, which shows only the numbers of their
+labels, and read those of the subject DIGESTS.
 """
 
 from __future__ import annotations
 
 from typing import Any, Final, NamedTuple
 
-from replicated_exchange.cluster.access import Denied, Names, names_in
+from replicated_exchange.cluster.members.access import Denied, Names, names_in
 
 SINK: Final = "notes"
 DIGESTS: Final = "digests of the configuration"

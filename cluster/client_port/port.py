@@ -15,21 +15,6 @@ from itertools import chain
 from typing import Any, Final
 
 from replicated_exchange import native
-from replicated_exchange.cluster.access import (
-    UNGRANTED_QUERY,
-    Denied,
-    EventFilter,
-    Names,
-    check_introduction,
-    check_names,
-    check_operator,
-    check_query,
-    check_submission,
-    grant_of,
-    is_search_of_page,
-    names_in,
-    ungranted_among,
-)
 from replicated_exchange.cluster.client_port.claims import Claims
 from replicated_exchange.cluster.client_port.event_stream import (
     EventStream,
@@ -40,7 +25,9 @@ from replicated_exchange.cluster.client_port.long_answers import LongAnswers, St
 from replicated_exchange.cluster.client_port.note_board import NoteBoard
 from replicated_exchange.cluster.client_port.readers import Readers, Reading, wanted_kinds
 from replicated_exchange.cluster.client_port.slots import ClientSlots
+from replicated_exchange.cluster.client_port.submissions import reader_of
 from replicated_exchange.cluster.client_port.turns import SLICE_S, Turns
+from replicated_exchange.cluster.clocks.ticks import next_tick
 from replicated_exchange.cluster.codec import (
     CLAIMED,
     MAX_CLIENT_FRAME_BYTES,
@@ -75,7 +62,24 @@ from replicated_exchange.cluster.core import NodeCore
 from replicated_exchange.cluster.fast_path import NO_FAST_PATH
 from replicated_exchange.cluster.interface import AppliedBatch
 from replicated_exchange.cluster.machine import system
-from replicated_exchange.cluster.replica import ClientRecord
+from replicated_exchange.cluster.members.access import (
+    UNGRANTED_QUERY,
+    Denied,
+    EventFilter,
+    Names,
+    check_introduction,
+    check_names,
+    check_operator,
+    check_query,
+    check_submission,
+    grant_of,
+    is_search_of_page,
+    names_in,
+    ungranted_among,
+)
+from replicated_exchange.cluster.network.tcp import TcpConnection
+from replicated_exchange.cluster.replication.replica import ClientRecord
+from replicated_exchange.cluster.replication.upgrades import TooNew
 from replicated_exchange.cluster.runtime import Runtime
 from replicated_exchange.cluster.server.failures import report_failure
 from replicated_exchange.cluster.server.limited_log import LimitedLog
@@ -89,10 +93,6 @@ from replicated_exchange.cluster.server.tls import (
 )
 from replicated_exchange.cluster.settings import Address, TlsSettings
 from replicated_exchange.cluster.storage.event_store import EventStore
-from replicated_exchange.cluster.submissions import reader_of
-from replicated_exchange.cluster.tcp import TcpConnection
-from replicated_exchange.cluster.ticks import next_tick
-from replicated_exchange.cluster.upgrades import TooNew
 
 _SILENCE_S: Final = 10.0
 _WAKE_AFTER_S: Final = 0.01

@@ -15,6 +15,7 @@ from functools import cache
 from typing import TYPE_CHECKING, Any, Final
 
 from replicated_exchange import native
+from replicated_exchange.cluster.clocks.ticks import until_tick_s
 from replicated_exchange.cluster.codec import (
     NOT_KEPT,
     NOT_YET,
@@ -31,16 +32,15 @@ from replicated_exchange.cluster.codec import (
 )
 from replicated_exchange.cluster.gaps import Gaps
 from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.monitoring.status import CLOSE_ENTRIES
 from replicated_exchange.cluster.runtime import Runtime
 from replicated_exchange.cluster.service import Service
-from replicated_exchange.cluster.status import CLOSE_ENTRIES
 from replicated_exchange.cluster.storage.event_store import (
     EventStore,
     EventStoreError,
     Record,
     record_of,
 )
-from replicated_exchange.cluster.ticks import until_tick_s
 
 if TYPE_CHECKING:
     from replicated_exchange.cluster.core import NodeCore

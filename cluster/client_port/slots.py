@@ -7,8 +7,8 @@ from collections.abc import Collection, Hashable
 from typing import Final, Generic, Protocol, TypeVar
 
 from replicated_exchange import native
-from replicated_exchange.cluster.access import Names
 from replicated_exchange.cluster.codec import TOOL_PREFIX
+from replicated_exchange.cluster.members.access import Names
 from replicated_exchange.cluster.server.connection_slots import ConnectionSlots
 
 UNIDENTIFIED_MAX: Final = 256

@@ -20,13 +20,13 @@ from collections.abc import Callable
 from typing import Final, NamedTuple
 
 from replicated_exchange import native
-from replicated_exchange.cluster.clock import NodeClock
 from replicated_exchange.cluster.consensus import guard
 from replicated_exchange.cluster.consensus.disk_gate import DiskGate
 from replicated_exchange.cluster.consensus.founding import Founding
 from replicated_exchange.cluster.consensus.raft import RaftCore
-from replicated_exchange.cluster.identity import Position
 from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.members.identity import Position
+from replicated_exchange.cluster.replication.clock import NodeClock
 from replicated_exchange.cluster.runtime import Message, Network
 from replicated_exchange.cluster.storage.journal import Journal
 

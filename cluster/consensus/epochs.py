@@ -20,9 +20,9 @@ from replicated_exchange.cluster.consensus.election import Elections
 from replicated_exchange.cluster.consensus.observer import Observer
 from replicated_exchange.cluster.consensus.voter_links import VoterLinks
 from replicated_exchange.cluster.machine import system
-from replicated_exchange.cluster.member_view import MemberView
-from replicated_exchange.cluster.membership import Membership
-from replicated_exchange.cluster.replica import Replica
+from replicated_exchange.cluster.members.membership import Membership
+from replicated_exchange.cluster.replication.member_view import MemberView
+from replicated_exchange.cluster.replication.replica import Replica
 from replicated_exchange.cluster.runtime import Links, Message
 from replicated_exchange.cluster.storage.epoch_entries import FIRST_ENTRY, is_first_entry
 from replicated_exchange.cluster.storage.journal import Journal

@@ -19,11 +19,11 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Mapping
 from typing import Final
 
-from replicated_exchange.cluster.identity import Introductions, Position, nodes_text
 from replicated_exchange.cluster.machine import system
-from replicated_exchange.cluster.member_view import MemberView
-from replicated_exchange.cluster.new_history import loss_between
-from replicated_exchange.cluster.replica import Replica
+from replicated_exchange.cluster.members.identity import Introductions, Position, nodes_text
+from replicated_exchange.cluster.replication.member_view import MemberView
+from replicated_exchange.cluster.replication.new_history import loss_between
+from replicated_exchange.cluster.replication.replica import Replica
 from replicated_exchange.cluster.server.lasting import LastingWarning
 from replicated_exchange.cluster.settings import NodeSettings
 

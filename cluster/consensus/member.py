@@ -25,8 +25,6 @@ from functools import partial
 from typing import Any, Final
 
 from replicated_exchange import native
-from replicated_exchange.cluster.clock import MESSAGES as CLOCK_MESSAGES
-from replicated_exchange.cluster.clock import NodeClock
 from replicated_exchange.cluster.consensus import guard
 from replicated_exchange.cluster.consensus.disk_gate import DiskGate
 from replicated_exchange.cluster.consensus.election import (
@@ -44,12 +42,14 @@ from replicated_exchange.cluster.consensus.raft import RaftCore
 from replicated_exchange.cluster.consensus.snapshot_link import SnapshotLink
 from replicated_exchange.cluster.consensus.voter_links import VoterLinks
 from replicated_exchange.cluster.fast_path import NO_FAST_PATH
-from replicated_exchange.cluster.identity import Introductions
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.machine.timings import PEER_STALL_FACTOR, Pauses
-from replicated_exchange.cluster.member_view import MemberView
-from replicated_exchange.cluster.membership import Membership
-from replicated_exchange.cluster.outages import Outages
+from replicated_exchange.cluster.members.identity import Introductions
+from replicated_exchange.cluster.members.membership import Membership
+from replicated_exchange.cluster.replication.clock import MESSAGES as CLOCK_MESSAGES
+from replicated_exchange.cluster.replication.clock import NodeClock
+from replicated_exchange.cluster.replication.member_view import MemberView
+from replicated_exchange.cluster.replication.outages import Outages
 from replicated_exchange.cluster.runtime import Message, Runtime, Timer
 from replicated_exchange.cluster.server.lasting import StallLevel
 from replicated_exchange.cluster.settings import Durability, NodeSettings

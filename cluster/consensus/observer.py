@@ -17,7 +17,7 @@ from replicated_exchange.cluster.consensus.log_feed import ANSWER_ENTRIES_MAX, N
 from replicated_exchange.cluster.consensus.raft import RaftCore
 from replicated_exchange.cluster.consensus.snapshot_link import SnapshotLink
 from replicated_exchange.cluster.machine import system
-from replicated_exchange.cluster.new_history import TERM_STEP
+from replicated_exchange.cluster.replication.new_history import TERM_STEP
 from replicated_exchange.cluster.runtime import Message, Network, Runtime
 from replicated_exchange.cluster.storage.epoch_entries import is_void
 from replicated_exchange.cluster.storage.journal import Journal

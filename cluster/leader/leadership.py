@@ -14,7 +14,6 @@ from typing import Final, Protocol
 
 from replicated_exchange import native
 from replicated_exchange.cluster.applier import RECENT_COMMITS, Applier
-from replicated_exchange.cluster.clock import LeaderClock, about_long_stop
 from replicated_exchange.cluster.codec import (
     GRANT,
     IDENTIFY,
@@ -24,8 +23,6 @@ from replicated_exchange.cluster.codec import (
     pack_commands,
 )
 from replicated_exchange.cluster.consensus.member import Consensus
-from replicated_exchange.cluster.hash_points import MarkGate, StateHashes
-from replicated_exchange.cluster.identity import new_cluster_id
 from replicated_exchange.cluster.interface import AppliedBatch, LeaderTask
 from replicated_exchange.cluster.leader.pace import Pace
 from replicated_exchange.cluster.leader.sequencer import Sequencer
@@ -34,13 +31,16 @@ from replicated_exchange.cluster.leader.spacing import Spacing
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.machine.cores import core_times
 from replicated_exchange.cluster.machine.timings import Timings
-from replicated_exchange.cluster.membership import Membership, change_command, membership_of
-from replicated_exchange.cluster.new_history import unrecorded_loss
+from replicated_exchange.cluster.members.identity import new_cluster_id
+from replicated_exchange.cluster.members.membership import Membership, change_command, membership_of
+from replicated_exchange.cluster.replication.clock import LeaderClock, about_long_stop
+from replicated_exchange.cluster.replication.hash_points import MarkGate, StateHashes
+from replicated_exchange.cluster.replication.new_history import unrecorded_loss
+from replicated_exchange.cluster.replication.traces import NodeTrace
+from replicated_exchange.cluster.replication.upgrades import Upgrades
 from replicated_exchange.cluster.runtime import Runtime, Timer
 from replicated_exchange.cluster.service import Command
 from replicated_exchange.cluster.settings import NodeSettings
-from replicated_exchange.cluster.traces import NodeTrace
-from replicated_exchange.cluster.upgrades import Upgrades
 
 _SLOWNESS_KNOWN_FOR: Final = 2_000
 """Commands that are applied before `Service.may_take_long` is asked again."""

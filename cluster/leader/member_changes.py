@@ -11,15 +11,15 @@ from typing import Any, Final, Protocol
 from replicated_exchange.cluster.consensus.member import Consensus
 from replicated_exchange.cluster.leader.leadership import Leadership
 from replicated_exchange.cluster.machine import system
-from replicated_exchange.cluster.member_view import MemberView
-from replicated_exchange.cluster.membership import NOT_LEADING, Membership, change_command
-from replicated_exchange.cluster.node_plans import (
+from replicated_exchange.cluster.members.membership import NOT_LEADING, Membership, change_command
+from replicated_exchange.cluster.replication.member_view import MemberView
+from replicated_exchange.cluster.replication.node_plans import (
     added_member,
     majority_problem,
     planned,
     without_leavers,
 )
-from replicated_exchange.cluster.replica import Replica
+from replicated_exchange.cluster.replication.replica import Replica
 from replicated_exchange.cluster.runtime import Runtime, Timer
 from replicated_exchange.cluster.service import Command
 

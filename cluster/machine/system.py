@@ -70,7 +70,7 @@ class System:
     client_time_ns: Callable[[], int] | None = None
     """The wall clock of outside programs, if the exchange has a time of its own."""
     long_stops: tuple[int, tuple[tuple[int, int], ...]] = (0, ())
-    """The LongStops of the service (cluster/long_stops.py)."""
+    """The LongStops of the service (cluster/clocks/long_stops.py)."""
 
     def __init__(self) -> None:
         self.machine_time_ns: Callable[[], int] = real.time_ns

@@ -11,8 +11,7 @@ from typing import Any, Final
 from crc32c import crc32c
 
 from replicated_exchange import native
-from replicated_exchange.cluster import clock, codec
-from replicated_exchange.cluster.access import EventFilter
+from replicated_exchange.cluster import codec
 from replicated_exchange.cluster.applier import Applier
 from replicated_exchange.cluster.client_port import event_frames
 from replicated_exchange.cluster.client_port.event_stream import EventStream, Subscriptions
@@ -28,14 +27,16 @@ from replicated_exchange.cluster.leader import sequencer
 from replicated_exchange.cluster.leader.leadership import Leadership
 from replicated_exchange.cluster.leader.service_timer import ServiceTimer
 from replicated_exchange.cluster.machine import system, timings
-from replicated_exchange.cluster.replica import ClientRecord, Replica
+from replicated_exchange.cluster.members.access import EventFilter
+from replicated_exchange.cluster.network.transport import PeerLink, _Link
+from replicated_exchange.cluster.replication import clock
+from replicated_exchange.cluster.replication.replica import ClientRecord, Replica
+from replicated_exchange.cluster.replication.traces import NodeTrace
+from replicated_exchange.cluster.replication.upgrades import Upgrades
 from replicated_exchange.cluster.runtime import Runtime
 from replicated_exchange.cluster.settings import Durability
 from replicated_exchange.cluster.storage import event_store, journal, segment
 from replicated_exchange.cluster.storage.disk import RealDiskFile
-from replicated_exchange.cluster.traces import NodeTrace
-from replicated_exchange.cluster.transport import PeerLink, _Link
-from replicated_exchange.cluster.upgrades import Upgrades
 from replicated_exchange.native.events import NumberedEvents, PackedEvents
 
 _CLASSES: Final = (

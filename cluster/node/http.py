@@ -19,9 +19,9 @@ from typing import Any, Final, Protocol
 
 from replicated_exchange.cluster.codec import pack
 from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.monitoring.status import Condition, Progress
 from replicated_exchange.cluster.server.limited_log import LimitedLog
 from replicated_exchange.cluster.settings import Address
-from replicated_exchange.cluster.status import Condition, Progress
 
 QUESTION: Final = b"?"
 """Everything else that the process sends is a line for the log."""

@@ -10,34 +10,37 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
 from replicated_exchange import native
-from replicated_exchange.cluster import process_metrics
-from replicated_exchange.cluster.access import (
+from replicated_exchange.cluster.client_port.claims import last_holders
+from replicated_exchange.cluster.client_port.long_answers import Steps
+from replicated_exchange.cluster.client_port.port import ClientPort
+from replicated_exchange.cluster.clocks.guarded_clock import current_guard
+from replicated_exchange.cluster.codec import safe_repr
+from replicated_exchange.cluster.core import NodeCore, SitePart
+from replicated_exchange.cluster.errors import EntryFailed, NodeRemoved, Superseded
+from replicated_exchange.cluster.gaps import UNHELD
+from replicated_exchange.cluster.interface import EventSink, LeaderTask, NodeRole
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.machine.garbage import IncrementalGc, no_collection
+from replicated_exchange.cluster.members.access import (
     ARCHIVE_QUERY,
     HOLD_QUERY,
     operators_among,
     recorders_among,
 )
-from replicated_exchange.cluster.availability import Objective
-from replicated_exchange.cluster.client_port.claims import last_holders
-from replicated_exchange.cluster.client_port.long_answers import Steps
-from replicated_exchange.cluster.client_port.port import ClientPort
-from replicated_exchange.cluster.codec import safe_repr
-from replicated_exchange.cluster.confirmed_losses import losses_of, unheld_loss
-from replicated_exchange.cluster.core import NodeCore, SitePart
-from replicated_exchange.cluster.directory import Learned, keep_in_background
-from replicated_exchange.cluster.disk_space import DiskSpace
-from replicated_exchange.cluster.elections import ELECTIONS_QUERY
-from replicated_exchange.cluster.errors import EntryFailed, NodeRemoved, Superseded
-from replicated_exchange.cluster.failed_entry import OF_THE_MACHINE, cause_of, failed_entry
-from replicated_exchange.cluster.gaps import UNHELD
-from replicated_exchange.cluster.guarded_clock import current_guard
-from replicated_exchange.cluster.interface import EventSink, LeaderTask, NodeRole
-from replicated_exchange.cluster.machine import system
-from replicated_exchange.cluster.machine.garbage import IncrementalGc, no_collection
-from replicated_exchange.cluster.member_view import configured_membership
+from replicated_exchange.cluster.monitoring import process_metrics
+from replicated_exchange.cluster.monitoring.availability import Objective
+from replicated_exchange.cluster.monitoring.elections import ELECTIONS_QUERY
+from replicated_exchange.cluster.monitoring.status import Condition, Progress, status_of
+from replicated_exchange.cluster.network.directory import Learned, keep_in_background
+from replicated_exchange.cluster.network.transport import IGNORE_S_MAX, PeerNetwork
 from replicated_exchange.cluster.node.fast_path_parts import add_fast_path
 from replicated_exchange.cluster.node.http import NodeHttp
 from replicated_exchange.cluster.node.shared_runtime import SharedRuntime
+from replicated_exchange.cluster.recovery.failed_entry import OF_THE_MACHINE, cause_of, failed_entry
+from replicated_exchange.cluster.replication.confirmed_losses import losses_of, unheld_loss
+from replicated_exchange.cluster.replication.member_view import configured_membership
+from replicated_exchange.cluster.replication.traces import TRACES_QUERY, NodeTrace
+from replicated_exchange.cluster.retention.disk_space import DiskSpace
 from replicated_exchange.cluster.retention.feed import Feed
 from replicated_exchange.cluster.retention.holds import Holds
 from replicated_exchange.cluster.runtime import LiveRuntime
@@ -47,11 +50,8 @@ from replicated_exchange.cluster.service import Service
 from replicated_exchange.cluster.settings import NodeSettings
 from replicated_exchange.cluster.snapshots.node_storage import NodeFolders, NodeStorage
 from replicated_exchange.cluster.snapshots.replay_process import ReplayProcess
-from replicated_exchange.cluster.status import Condition, Progress, status_of
 from replicated_exchange.cluster.storage.disk import RealDisk
 from replicated_exchange.cluster.storage.event_store import EventStore, EventStoreError
-from replicated_exchange.cluster.traces import TRACES_QUERY, NodeTrace
-from replicated_exchange.cluster.transport import IGNORE_S_MAX, PeerNetwork
 
 if TYPE_CHECKING:
     from replicated_exchange.cluster.retention.keeper import Keeper
@@ -539,7 +539,7 @@ _READS: Final[dict[str, Callable[[Node], Any]]] = {
     "commits": lambda node: list(node.core.applier.recent_commits),
     "cpu": lambda node: list(node.core.leadership.recent_cpu),
 }
-"""Queries without values; cluster/access.py says who may ask them."""
+"""Queries without values; cluster/members/access.py says who may ask them."""
 
 
 def known_queries(service: type[Service]) -> list[str]:

@@ -21,6 +21,7 @@ from typing import Any, Final, NoReturn
 from replicated_exchange.cluster.codec import unpack
 from replicated_exchange.cluster.machine import priority, system
 from replicated_exchange.cluster.machine.timings import Pauses, Timings, histograms
+from replicated_exchange.cluster.monitoring.status import Condition, Progress, not_ready, status_of
 from replicated_exchange.cluster.node.http import (
     ANSWER_BYTES_MAX,
     CONDITION,
@@ -30,7 +31,6 @@ from replicated_exchange.cluster.node.http import (
 from replicated_exchange.cluster.node.metrics import CONTENT_TYPE, metrics_page
 from replicated_exchange.cluster.server.http_library import web
 from replicated_exchange.cluster.server.http_server import HttpServer
-from replicated_exchange.cluster.status import Condition, Progress, not_ready, status_of
 
 ANSWER_S: Final = 1.0
 """A node that takes longer counts as one that hangs."""

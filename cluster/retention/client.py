@@ -7,11 +7,11 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager, suppress
 from typing import Any, Final, NamedTuple
 
-from replicated_exchange.cluster.access import ARCHIVE_QUERY, HOLD_QUERY
 from replicated_exchange.cluster.codec import CodecError, LogFacts, decode_log_answer
-from replicated_exchange.cluster.directory import voters_among
 from replicated_exchange.cluster.errors import ClientRefused, Unreachable
 from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.members.access import ARCHIVE_QUERY, HOLD_QUERY
+from replicated_exchange.cluster.network.directory import voters_among
 from replicated_exchange.cluster.reader import SILENCE_S, EventReader, Search
 from replicated_exchange.cluster.retention.command_store import StoredEntry
 from replicated_exchange.cluster.retention.keeper import Archived

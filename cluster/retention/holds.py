@@ -8,9 +8,9 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Any, Final
 
-from replicated_exchange.cluster.disk_space import DiskSpace
 from replicated_exchange.cluster.gaps import Gaps
 from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.retention.disk_space import DiskSpace
 from replicated_exchange.cluster.runtime import Runtime, Timer
 from replicated_exchange.cluster.storage.event_store import EventStore
 

@@ -6,9 +6,9 @@ from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from typing import Any, Final, NamedTuple
 
-from replicated_exchange.cluster.disk_space import Reserve
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.retention.command_store import CommandStore
+from replicated_exchange.cluster.retention.disk_space import Reserve
 from replicated_exchange.cluster.retention.feed import Feed
 from replicated_exchange.cluster.retention.holds import SHARE_OF_ROOM, Holds
 from replicated_exchange.cluster.runtime import Runtime, Timer

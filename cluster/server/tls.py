@@ -27,10 +27,10 @@ from hashlib import sha256
 from pathlib import Path
 from typing import Any, Final, cast
 
-from replicated_exchange.cluster.access import CLIENT_PREFIX, OPERATOR, Names
 from replicated_exchange.cluster.codec import NO_ROLES_YET, TOOL_PREFIX
 from replicated_exchange.cluster.errors import NOT_LISTENING
 from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.members.access import CLIENT_PREFIX, OPERATOR, Names
 from replicated_exchange.cluster.server.connection_slots import ConnectionSlots
 from replicated_exchange.cluster.server.lasting import LastingWarning, StallLevel
 from replicated_exchange.cluster.settings import Address, TlsSettings
@@ -119,7 +119,7 @@ def client_context(settings: TlsSettings) -> ssl.SSLContext:
 
 def shared_client_context(settings: TlsSettings) -> ssl.SSLContext:
     """`client_context`, but the same object until one of the files changes. Only questions with
-    the same context share a connection (cluster/kept_connections.py)."""
+    the same context share a connection (cluster/network/kept_connections.py)."""
     check_private(settings.private_key)
     files = settings.certificate, settings.private_key, settings.authority
     try:

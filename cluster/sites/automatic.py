@@ -10,10 +10,10 @@ from collections.abc import Callable, Generator, Mapping
 from functools import partial
 from typing import Final, Protocol
 
-from replicated_exchange.cluster.confirmed_losses import AUTOMATIC
 from replicated_exchange.cluster.core import NodeCore
-from replicated_exchange.cluster.identity import nodes_text
 from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.members.identity import nodes_text
+from replicated_exchange.cluster.replication.confirmed_losses import AUTOMATIC
 from replicated_exchange.cluster.runtime import Runtime
 from replicated_exchange.cluster.sites import promotion
 from replicated_exchange.cluster.sites.fence import EPOCH_STEP, WITNESS

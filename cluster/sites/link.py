@@ -10,13 +10,13 @@ from typing import Any, Final, Protocol, TypeAlias
 from replicated_exchange.cluster import codec
 from replicated_exchange.cluster.codec import CodecError, FrameKind
 from replicated_exchange.cluster.errors import Unreachable
-from replicated_exchange.cluster.resolver import Resolver
+from replicated_exchange.cluster.network.resolver import Resolver
+from replicated_exchange.cluster.network.tcp import TcpConnection
 from replicated_exchange.cluster.server.failures import report_failure
 from replicated_exchange.cluster.server.tls import WITNESS_NAME, dial_options, reason
 from replicated_exchange.cluster.settings import Address
 from replicated_exchange.cluster.sites.fence import FORMER_WITNESS, WITNESS
 from replicated_exchange.cluster.sites.messages import SINK, Facts, Question, facts_of
-from replicated_exchange.cluster.tcp import TcpConnection
 
 TIMEOUT_S: Final = 2.0
 _ANSWER_BYTES_MAX: Final = 1 << 20

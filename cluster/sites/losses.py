@@ -25,9 +25,9 @@ from replicated_exchange.cluster.codec import (
     frame,
     unpack,
 )
-from replicated_exchange.cluster.identity import listed
 from replicated_exchange.cluster.interface import AppliedBatch
-from replicated_exchange.cluster.membership import Promotion
+from replicated_exchange.cluster.members.identity import listed
+from replicated_exchange.cluster.members.membership import Promotion
 from replicated_exchange.cluster.snapshots.node_storage import NodeStorage
 from replicated_exchange.cluster.storage.disk import Disk
 from replicated_exchange.cluster.storage.segment import TEMPORARY_SUFFIX, JournalError

@@ -19,8 +19,6 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 
-from replicated_exchange.cluster.access import Denied, Names, Role, grant_of, names_in
-from replicated_exchange.cluster.clock import MESSAGES as CLOCK_MESSAGES
 from replicated_exchange.cluster.codec import (
     TOOL_PREFIX,
     ClientFrame,
@@ -31,8 +29,15 @@ from replicated_exchange.cluster.core import NodeCore
 from replicated_exchange.cluster.errors import Superseded
 from replicated_exchange.cluster.interface import NodeRole
 from replicated_exchange.cluster.machine import system
-from replicated_exchange.cluster.membership import Member, Membership, Promotion, change_command
-from replicated_exchange.cluster.new_history import is_restored, unrecorded_loss
+from replicated_exchange.cluster.members.access import Denied, Names, Role, grant_of, names_in
+from replicated_exchange.cluster.members.membership import (
+    Member,
+    Membership,
+    Promotion,
+    change_command,
+)
+from replicated_exchange.cluster.replication.clock import MESSAGES as CLOCK_MESSAGES
+from replicated_exchange.cluster.replication.new_history import is_restored, unrecorded_loss
 from replicated_exchange.cluster.runtime import Message, Runtime, Timer
 from replicated_exchange.cluster.server.tls import client_context, is_client, is_node
 from replicated_exchange.cluster.service import Loss

@@ -11,7 +11,7 @@ from typing import Annotated, Any, Final, TypeAlias
 import msgspec
 from msgspec import Meta, Struct
 
-from replicated_exchange.cluster.membership import Promotion, Safety
+from replicated_exchange.cluster.members.membership import Promotion, Safety
 
 SINK: Final = "site"
 ONLY_NODES: Final = "automatic promotions and leases are for nodes"

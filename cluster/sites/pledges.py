@@ -18,7 +18,7 @@ from msgspec.structs import replace
 from replicated_exchange.cluster.codec import MEMBERS, batch_payload, decode_batch, unpack_commands
 from replicated_exchange.cluster.core import NodeCore
 from replicated_exchange.cluster.machine import system
-from replicated_exchange.cluster.membership import Membership, membership_of
+from replicated_exchange.cluster.members.membership import Membership, membership_of
 from replicated_exchange.cluster.sites.messages import Facts, Pledge
 
 logger = system.logger(__name__)

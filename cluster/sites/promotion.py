@@ -18,9 +18,9 @@ from typing import Final, TypeAlias
 
 from msgspec.structs import replace
 
-from replicated_exchange.cluster.identity import listed, nodes_text
-from replicated_exchange.cluster.membership import Promotion, Safety
-from replicated_exchange.cluster.new_history import term_after_rescue
+from replicated_exchange.cluster.members.identity import listed, nodes_text
+from replicated_exchange.cluster.members.membership import Promotion, Safety
+from replicated_exchange.cluster.replication.new_history import term_after_rescue
 from replicated_exchange.cluster.sites import doubt
 from replicated_exchange.cluster.sites.fence import EPOCH_STEP, WITNESS
 from replicated_exchange.cluster.sites.later_history import later_events, later_site, utc_text

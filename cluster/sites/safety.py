@@ -18,7 +18,7 @@ from collections.abc import Iterator
 from typing import Final, TypeAlias
 
 from replicated_exchange.cluster.machine.address import Address
-from replicated_exchange.cluster.membership import Safety
+from replicated_exchange.cluster.members.membership import Safety
 from replicated_exchange.cluster.sites.fence import FORMER_WITNESS, WITNESS
 
 SINCE_RULES: Final = 6

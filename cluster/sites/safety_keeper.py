@@ -11,16 +11,16 @@ from typing import Any, Final, NamedTuple, Protocol
 
 from replicated_exchange.cluster.codec import ClientFrame, encode_batch, pack_commands
 from replicated_exchange.cluster.core import NodeCore
-from replicated_exchange.cluster.identity import listed
 from replicated_exchange.cluster.machine import system
-from replicated_exchange.cluster.membership import (
+from replicated_exchange.cluster.members.identity import listed
+from replicated_exchange.cluster.members.membership import (
     NOT_LEADING,
     Member,
     Membership,
     Safety,
     change_command,
 )
-from replicated_exchange.cluster.new_history import unrecorded_loss
+from replicated_exchange.cluster.replication.new_history import unrecorded_loss
 from replicated_exchange.cluster.service import Command
 from replicated_exchange.cluster.settings import WaitForDisk
 from replicated_exchange.cluster.sites import safety

@@ -12,7 +12,7 @@ from typing import Final
 
 from replicated_exchange.cluster.core import NodeCore
 from replicated_exchange.cluster.machine import system
-from replicated_exchange.cluster.membership import change_command
+from replicated_exchange.cluster.members.membership import change_command
 from replicated_exchange.cluster.settings import WaitForDisk
 from replicated_exchange.cluster.sites.fence import quorum_of
 from replicated_exchange.cluster.sites.pledges import Pledges, unapplied_memberships

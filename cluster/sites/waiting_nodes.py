@@ -8,8 +8,8 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping
 
-from replicated_exchange.cluster.identity import listed
-from replicated_exchange.cluster.node_plans import VOTERS_MAX, VOTERS_MIN
+from replicated_exchange.cluster.members.identity import listed
+from replicated_exchange.cluster.replication.node_plans import VOTERS_MAX, VOTERS_MIN
 from replicated_exchange.cluster.sites.fence import quorum_of
 
 

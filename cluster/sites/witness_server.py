@@ -8,8 +8,6 @@ from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
-from replicated_exchange.cluster import process_metrics
-from replicated_exchange.cluster.access import Names, names_in
 from replicated_exchange.cluster.codec import (
     CodecError,
     FrameKind,
@@ -19,6 +17,9 @@ from replicated_exchange.cluster.codec import (
     frame,
 )
 from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.members.access import Names, names_in
+from replicated_exchange.cluster.monitoring import process_metrics
+from replicated_exchange.cluster.network.tcp import TcpConnection
 from replicated_exchange.cluster.server.connection_slots import ConnectionSlots
 from replicated_exchange.cluster.server.health import healthz, readiness
 from replicated_exchange.cluster.server.http_library import web
@@ -39,7 +40,6 @@ from replicated_exchange.cluster.sites.messages import (
 from replicated_exchange.cluster.sites.witness import Witness
 from replicated_exchange.cluster.storage.disk import RealDisk
 from replicated_exchange.cluster.storage.segment import JournalError
-from replicated_exchange.cluster.tcp import TcpConnection
 
 _CONNECTIONS_MAX: Final = 128
 _QUESTION_BYTES_MAX: Final = 8 << 10

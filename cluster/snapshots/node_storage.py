@@ -10,9 +10,9 @@ from contextlib import suppress
 from functools import partial
 from pathlib import Path
 
-from replicated_exchange.cluster.identity import NO_IDENTITY, Identity, check_identity
 from replicated_exchange.cluster.machine import system
-from replicated_exchange.cluster.replica import Replica
+from replicated_exchange.cluster.members.identity import NO_IDENTITY, Identity, check_identity
+from replicated_exchange.cluster.replication.replica import Replica
 from replicated_exchange.cluster.service import Service
 from replicated_exchange.cluster.snapshots.install import install_received
 from replicated_exchange.cluster.snapshots.store import (

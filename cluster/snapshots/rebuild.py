@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Final
 
 from replicated_exchange.cluster.codec import batch_payload
-from replicated_exchange.cluster.replica import Replica
+from replicated_exchange.cluster.replication.replica import Replica
 from replicated_exchange.cluster.service import Service
 from replicated_exchange.cluster.snapshots.store import (
     DamagedSnapshot,

@@ -13,9 +13,9 @@ from dataclasses import KW_ONLY, dataclass
 from functools import partial
 from typing import Any, Final
 
-from replicated_exchange.cluster.hash_points import hash_beside_loop
 from replicated_exchange.cluster.machine import system
-from replicated_exchange.cluster.replica import StateMark
+from replicated_exchange.cluster.replication.hash_points import hash_beside_loop
+from replicated_exchange.cluster.replication.replica import StateMark
 from replicated_exchange.cluster.runtime import Runtime
 from replicated_exchange.cluster.snapshots.node_storage import NodeStorage
 from replicated_exchange.cluster.snapshots.replay_process import Replayed

@@ -24,7 +24,7 @@ from crc32c import crc32c
 
 from replicated_exchange.cluster.codec import CodecError, pack, unpack
 from replicated_exchange.cluster.machine import system
-from replicated_exchange.cluster.replica import Replica
+from replicated_exchange.cluster.replication.replica import Replica
 from replicated_exchange.cluster.service import NewerSnapshot, Service
 from replicated_exchange.cluster.storage.disk import Disk, number_in, write_in_steps
 from replicated_exchange.cluster.storage.segment import TEMPORARY_SUFFIX, JournalError

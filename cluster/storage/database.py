@@ -25,11 +25,11 @@ from weakref import WeakValueDictionary
 from replicated_exchange import native
 from replicated_exchange.cluster.codec import Position
 from replicated_exchange.cluster.machine import disk_steps, system, versions
+from replicated_exchange.cluster.machine.waits import wait_at_most
 from replicated_exchange.cluster.server.disk_reserve import RESERVE
 from replicated_exchange.cluster.server.failures import report_failure
 from replicated_exchange.cluster.server.small_files import write_file
 from replicated_exchange.cluster.storage.segment import JournalError
-from replicated_exchange.cluster.waits import wait_at_most
 
 UNWRITTEN_ROWS_MAX: Final = 200_000
 """Rows that may wait for the disk. Beyond them `Writer.add` blocks."""

@@ -21,7 +21,7 @@ from typing import Final, NamedTuple
 from crc32c import crc32c
 
 from replicated_exchange.cluster.codec import CodecError, pack, unpack
-from replicated_exchange.cluster.identity import NO_IDENTITY, Identity
+from replicated_exchange.cluster.members.identity import NO_IDENTITY, Identity
 from replicated_exchange.cluster.storage.disk import Disk
 from replicated_exchange.cluster.storage.segment import JournalError
 

@@ -32,13 +32,13 @@ from replicated_exchange.cluster.codec import (
     CodecError,
     Refusal,
 )
-from replicated_exchange.cluster.directory import NodeDirectory, note_members, voters_among
 from replicated_exchange.cluster.errors import InvalidCommand, no_node_answers
 from replicated_exchange.cluster.errors import NoQuorum as NoQuorum  # noqa: PLC0414
 from replicated_exchange.cluster.errors import Unreachable as Unreachable  # noqa: PLC0414
 from replicated_exchange.cluster.gaps import Gap
-from replicated_exchange.cluster.kept_connections import borrowed
 from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.network.directory import NodeDirectory, note_members, voters_among
+from replicated_exchange.cluster.network.kept_connections import borrowed
 from replicated_exchange.cluster.server.tls import dial_options, reason
 from replicated_exchange.cluster.service import Command, Event
 from replicated_exchange.cluster.settings import Address
@@ -257,14 +257,14 @@ def _unsuitability(status: dict[str, Any]) -> tuple[bool, bool]:
 
 
 async def unheld_loss(addresses: Addresses, *, tls: Tls = None) -> Gap | None:
-    """See cluster/confirmed_losses.py. A leader of an earlier release knows of none."""
+    """See cluster/replication/confirmed_losses.py. A leader of an earlier release knows of none."""
     statuses = (await _statuses(addresses, tls)).values()
     best = max(statuses, key=lambda one: (one.get("newest_rules", 0), one["applied_index"]))
     return Gap(*best["unheld_loss"]) if "unheld_loss" in best else None
 
 
 async def grants(addresses: Addresses, *, tls: Tls = None) -> dict[str, dict[str, Any]]:
-    """Role and sessions of each name that has a role, or had one (cluster/access.py)."""
+    """Role and sessions of each name that has a role, or had one (cluster/members/access.py)."""
     found = await ask_leader(addresses, "grants", tls=tls)
     return {name: {"role": role, "sessions": list(sessions)} for name, role, sessions in found}
 

@@ -32,9 +32,9 @@ from pathlib import Path
 from typing import Final
 
 from replicated_exchange.cluster.codec import batch_payload
-from replicated_exchange.cluster.failed_entry import Rehearsal
-from replicated_exchange.cluster.identity import Identity
-from replicated_exchange.cluster.new_history import TERM_STEP, term_after_rescue
+from replicated_exchange.cluster.members.identity import Identity
+from replicated_exchange.cluster.recovery.failed_entry import Rehearsal
+from replicated_exchange.cluster.replication.new_history import TERM_STEP, term_after_rescue
 from replicated_exchange.cluster.service import Service
 from replicated_exchange.cluster.snapshots.install import MARKER
 from replicated_exchange.cluster.snapshots.node_storage import NodeFolders, NodeStorage

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator, Mapping
 from typing import Any, Final
 
-from replicated_exchange.cluster.identity import listed
+from replicated_exchange.cluster.members.identity import listed
 
 LAG_S_MAX: Final = 5.0
 """An observer or a site that lacks older entries counts as behind."""

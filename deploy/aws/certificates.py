@@ -12,10 +12,15 @@ import sys
 from collections.abc import Iterator
 from pathlib import Path
 
-from replicated_exchange.exchange.certificates import add_certificate, issue, load_authority, save
 from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.file import load
 from replicated_exchange.exchange.config.settings import MEMBERS, WEB_LOGINS_KEY, certificate_names
+from replicated_exchange.exchange.folders.certificates import (
+    add_certificate,
+    issue,
+    load_authority,
+    save,
+)
 from replicated_exchange.gateway.http.tokens import read_or_make_key
 
 PAGE_KEYS = (WEB_LOGINS_KEY, "web-factors.key", "operations-factors.key")

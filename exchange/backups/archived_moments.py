@@ -13,7 +13,7 @@ from typing import NamedTuple
 
 from replicated_exchange.cluster.gaps import Gaps
 from replicated_exchange.exchange.backups.manifest import BackupError
-from replicated_exchange.exchange.output import time_text
+from replicated_exchange.exchange.terminal.output import time_text
 from replicated_exchange.oms.calendar import zone_named
 from replicated_exchange.posttrade.archive.history import Span, history
 from replicated_exchange.posttrade.archive.manifest import CHECKSUMS, EVENTS, Damaged, number_in

@@ -61,10 +61,15 @@ from replicated_exchange.exchange.data_files import (
     partition_folders,
     unknown_files,
 )
-from replicated_exchange.exchange.exchange_ids import check_noted_exchange
-from replicated_exchange.exchange.failed_nodes import rehearsal_of
-from replicated_exchange.exchange.personal_data import Key, PersonalDataError, Record, read_file
+from replicated_exchange.exchange.folders.exchange_ids import check_noted_exchange
+from replicated_exchange.exchange.folders.personal_data import (
+    Key,
+    PersonalDataError,
+    Record,
+    read_file,
+)
 from replicated_exchange.exchange.service.replicated import ExchangeService
+from replicated_exchange.exchange.status.failed_nodes import rehearsal_of
 from replicated_exchange.gateway.fix.session_layer.store import ProgressFile, check_store
 from replicated_exchange.gateway.http.tokens import read_or_make_key
 from replicated_exchange.gateway.ouch.client_session import check_positions, check_session

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from replicated_exchange.exchange import streams
 from replicated_exchange.exchange.config.file import Config
-from replicated_exchange.exchange.output import joined, wants_json
+from replicated_exchange.exchange.terminal import streams
+from replicated_exchange.exchange.terminal.output import joined, wants_json
 
 
 def takeover_of(config: Config, *, as_copy: bool = False) -> tuple[dict[str, list[str]], list[str]]:

@@ -15,10 +15,10 @@ from replicated_exchange.cluster.tools.rescue import RescueError, Survivor, log_
 from replicated_exchange.exchange.backups.contents import Unusable, open_file
 from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.connections.nodes import Nodes
 from replicated_exchange.exchange.data_files import Format, kind_of
-from replicated_exchange.exchange.nodes import Nodes
-from replicated_exchange.exchange.output import counted, time_text
 from replicated_exchange.exchange.service.replicated import ExchangeService
+from replicated_exchange.exchange.terminal.output import counted, time_text
 
 _WITHOUT_EVENTS = (Format.UNCHECKED, Format.OF_NODE, Format.CANDLES)
 

@@ -19,9 +19,9 @@ from replicated_exchange.exchange.backups.holdings import answering_nodes, logs_
 from replicated_exchange.exchange.backups.manifest import Manifest
 from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.connections.nodes import Nodes
 from replicated_exchange.exchange.data_files import ASIDE
-from replicated_exchange.exchange.nodes import Nodes
-from replicated_exchange.exchange.output import counted, time_text
+from replicated_exchange.exchange.terminal.output import counted, time_text
 from replicated_exchange.posttrade.archive.history import history
 from replicated_exchange.posttrade.archive.reading import Archive
 from replicated_exchange.posttrade.consumer import Unavailable

@@ -27,14 +27,14 @@ from typing import Any, Final, NamedTuple, TypeAlias
 from replicated_exchange.cluster.gaps import base_of
 from replicated_exchange.cluster.interface import NodeRole
 from replicated_exchange.cluster.machine import system
-from replicated_exchange.cluster.new_history import SECOND
+from replicated_exchange.cluster.monitoring.status import CLOSE_ENTRIES
+from replicated_exchange.cluster.replication.new_history import SECOND
 from replicated_exchange.cluster.snapshots.node_storage import EVENTS
 from replicated_exchange.cluster.snapshots.store import (
     SnapshotStore,
     restore_exactly,
     snapshot_name,
 )
-from replicated_exchange.cluster.status import CLOSE_ENTRIES
 from replicated_exchange.cluster.storage.copying import Copied, copy_database, copy_file
 from replicated_exchange.cluster.storage.database import NewerFormat, is_damage, open_to_read
 from replicated_exchange.cluster.storage.day_files import COMMAND_FILES, DayFileError, files_before
@@ -76,6 +76,8 @@ from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.config.location import present_file
 from replicated_exchange.exchange.config.partitions import FOLDER_PREFIX, check_against_node
 from replicated_exchange.exchange.config.process_table import POST_TRADE, WEB, Process
+from replicated_exchange.exchange.connections.nodes import Nodes
+from replicated_exchange.exchange.connections.pairs import pair_of
 from replicated_exchange.exchange.data_files import (
     KINDS,
     POST_TRADE_FOLDERS,
@@ -88,12 +90,10 @@ from replicated_exchange.exchange.data_files import (
     unknown_files,
     without_spare,
 )
-from replicated_exchange.exchange.exchange_ids import FILE_NAME as ID_NAME
-from replicated_exchange.exchange.exchange_ids import configured_exchange, noted_exchange
-from replicated_exchange.exchange.nodes import Nodes
-from replicated_exchange.exchange.output import counted
-from replicated_exchange.exchange.pairs import pair_of
+from replicated_exchange.exchange.folders.exchange_ids import FILE_NAME as ID_NAME
+from replicated_exchange.exchange.folders.exchange_ids import configured_exchange, noted_exchange
 from replicated_exchange.exchange.service.replicated import ExchangeService
+from replicated_exchange.exchange.terminal.output import counted
 from replicated_exchange.marketdata.candles.store import file_name, last_message
 from replicated_exchange.marketdata.message_store import MESSAGE_FILES
 from replicated_exchange.marketdata.publisher import SINK_NAME

@@ -23,7 +23,7 @@ from datetime import datetime, tzinfo
 from pathlib import Path
 from typing import Any, Final
 
-from replicated_exchange.cluster.replica import Replica
+from replicated_exchange.cluster.replication.replica import Replica
 from replicated_exchange.cluster.snapshots.store import SnapshotHeader, SnapshotStore, restore
 from replicated_exchange.cluster.storage.copying import Copied, describe_file
 from replicated_exchange.cluster.storage.disk import RealDisk

@@ -10,8 +10,8 @@ from typing import Final
 from replicated_exchange.cluster.storage.disk import RealDisk
 from replicated_exchange.exchange.backups.manifest import BackupError, Manifest, read_manifests
 from replicated_exchange.exchange.config.file import Config
-from replicated_exchange.exchange.output import joined
-from replicated_exchange.exchange.processes import unfinished_restore
+from replicated_exchange.exchange.machine.processes import unfinished_restore
+from replicated_exchange.exchange.terminal.output import joined
 
 _DISK: Final = RealDisk()
 

@@ -17,14 +17,14 @@ from replicated_exchange.cluster.storage.database import open_to_read
 from replicated_exchange.exchange.backups.manifest import BackupError, Manifest
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.config.process_table import POST_TRADE
+from replicated_exchange.exchange.connections.serving_records import has_records, of_serving
 from replicated_exchange.exchange.data_files import (
     POST_TRADE_FOLDERS,
     SPARE_RECORDS,
     STORE_FILE,
     Format,
 )
-from replicated_exchange.exchange.exchange_ids import configured_exchange
-from replicated_exchange.exchange.serving_records import has_records, of_serving
+from replicated_exchange.exchange.folders.exchange_ids import configured_exchange
 from replicated_exchange.posttrade import store_copy
 from replicated_exchange.posttrade.consumer import Unavailable
 from replicated_exchange.posttrade.file_checks import Span, alerts_span, history_span, store_span

@@ -41,12 +41,12 @@ from replicated_exchange.exchange.data_files import (
     kind_of,
     process_of,
 )
-from replicated_exchange.exchange.erasure import repeat_erasures
-from replicated_exchange.exchange.exchange_ids import FILE_NAME as ID_NAME
-from replicated_exchange.exchange.exchange_ids import has_own_archive, note_exchange
-from replicated_exchange.exchange.output import joined, say
-from replicated_exchange.exchange.personal_data import RECORDS as PERSONAL_DATA
-from replicated_exchange.exchange.processes import running_pid
+from replicated_exchange.exchange.folders.erasure import repeat_erasures
+from replicated_exchange.exchange.folders.exchange_ids import FILE_NAME as ID_NAME
+from replicated_exchange.exchange.folders.exchange_ids import has_own_archive, note_exchange
+from replicated_exchange.exchange.folders.personal_data import RECORDS as PERSONAL_DATA
+from replicated_exchange.exchange.machine.processes import running_pid
+from replicated_exchange.exchange.terminal.output import joined, say
 from replicated_exchange.gateway.fix.restores import mark_as_copy
 from replicated_exchange.gateway.fix.session_layer.store import StoreError
 from replicated_exchange.marketdata.candles.store import CandleStore, file_name

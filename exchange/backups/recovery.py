@@ -20,11 +20,11 @@ from pathlib import Path
 from typing import Any, Final, NamedTuple
 
 from replicated_exchange.cluster.codec import CodecError, pack, unpack
-from replicated_exchange.cluster.confirmed_losses import losses_of
 from replicated_exchange.cluster.gaps import Gap, Gaps
 from replicated_exchange.cluster.interface import AppliedBatch
-from replicated_exchange.cluster.new_history import SECOND
-from replicated_exchange.cluster.replica import Replica
+from replicated_exchange.cluster.replication.confirmed_losses import losses_of
+from replicated_exchange.cluster.replication.new_history import SECOND
+from replicated_exchange.cluster.replication.replica import Replica
 from replicated_exchange.cluster.retention.command_store import CommandStore
 from replicated_exchange.cluster.snapshots.maker import snapshot_bytes
 from replicated_exchange.cluster.snapshots.node_storage import EVENTS

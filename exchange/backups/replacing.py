@@ -10,10 +10,10 @@ from replicated_exchange.cluster.storage.disk import RealDisk
 from replicated_exchange.exchange.backups.manifest import BackupError
 from replicated_exchange.exchange.backups.process_folders import in_the_way, set_aside, to_be_reset
 from replicated_exchange.exchange.config.file import Config, is_loopback
-from replicated_exchange.exchange.exchange_ids import configured_exchange
-from replicated_exchange.exchange.output import joined
-from replicated_exchange.exchange.processes import unfinished_restore
+from replicated_exchange.exchange.folders.exchange_ids import configured_exchange
+from replicated_exchange.exchange.machine.processes import unfinished_restore
 from replicated_exchange.exchange.supervision import lifecycle
+from replicated_exchange.exchange.terminal.output import joined
 
 
 def check_can_replace(config: Config, running: Sequence[str], exchange_id: str) -> None:

@@ -13,7 +13,7 @@ none has forgotten a promise that another relies on. Two rules separate old and 
   before, and two restores of one backup never write two histories in one term.
 
 These terms also make the first leader skip all numbers that were given out after the backup
-(cluster/new_history.py).
+(cluster/replication/new_history.py).
 """
 
 from __future__ import annotations
@@ -22,10 +22,13 @@ from collections.abc import Iterable, Sequence
 from pathlib import Path
 from typing import Final
 
-from replicated_exchange.cluster.identity import Identity
 from replicated_exchange.cluster.machine import disk_steps, system
-from replicated_exchange.cluster.member_view import configured_membership
-from replicated_exchange.cluster.new_history import term_after_restore, term_of_restored_entry
+from replicated_exchange.cluster.members.identity import Identity
+from replicated_exchange.cluster.replication.member_view import configured_membership
+from replicated_exchange.cluster.replication.new_history import (
+    term_after_restore,
+    term_of_restored_entry,
+)
 from replicated_exchange.cluster.server.small_files import is_missing_or_empty
 from replicated_exchange.cluster.snapshots.node_storage import EVENTS
 from replicated_exchange.cluster.snapshots.store import SnapshotStore
@@ -55,10 +58,10 @@ from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.config.settings import (
     node_settings,
 )
-from replicated_exchange.exchange.nodes import Nodes
-from replicated_exchange.exchange.output import counted, warn
-from replicated_exchange.exchange.processes import running_pid, unfinished_restore
+from replicated_exchange.exchange.connections.nodes import Nodes
+from replicated_exchange.exchange.machine.processes import running_pid, unfinished_restore
 from replicated_exchange.exchange.service.replicated import ExchangeService
+from replicated_exchange.exchange.terminal.output import counted, warn
 from replicated_exchange.marketdata.publisher import SINK_NAME
 from replicated_exchange.protocols import moldudp64
 

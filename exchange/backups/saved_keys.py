@@ -31,10 +31,10 @@ from replicated_exchange.exchange.config.file import TABLES, Config
 from replicated_exchange.exchange.config.keys import keys_of
 from replicated_exchange.exchange.config.settings import OPERATIONS_FACTORS_KEY, WEB_FACTORS_KEY
 from replicated_exchange.exchange.data_files import KEYS_SAVED
-from replicated_exchange.exchange.erasure import MARKS, repeat_erasures
-from replicated_exchange.exchange.exchange_ids import configured_exchange
-from replicated_exchange.exchange.output import counted, joined
-from replicated_exchange.exchange.personal_data import KEYS, PersonalData
+from replicated_exchange.exchange.folders.erasure import MARKS, repeat_erasures
+from replicated_exchange.exchange.folders.exchange_ids import configured_exchange
+from replicated_exchange.exchange.folders.personal_data import KEYS, PersonalData
+from replicated_exchange.exchange.terminal.output import counted, joined
 
 FORMAT: Final = 1
 _FACTORS: Final = (WEB_FACTORS_KEY, OPERATIONS_FACTORS_KEY)

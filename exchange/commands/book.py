@@ -17,9 +17,20 @@ from replicated_exchange.exchange.commands.options import (
     config_verb,
 )
 from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.connections.http_client import (
+    CONNECT_ERRORS,
+    get_json,
+    one_ready,
+    readiness,
+)
 from replicated_exchange.exchange.console.ladder import print_book
-from replicated_exchange.exchange.http_client import CONNECT_ERRORS, get_json, one_ready, readiness
-from replicated_exchange.exchange.output import config_words, print_json, program, wants_json, warn
+from replicated_exchange.exchange.terminal.output import (
+    config_words,
+    print_json,
+    program,
+    wants_json,
+    warn,
+)
 from replicated_exchange.marketdata.settings import DEFAULT_DEPTH, MAX_DEPTH
 
 

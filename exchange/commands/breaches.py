@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from replicated_exchange.exchange.commands.nodes import ask, ask_all, change_name
 from replicated_exchange.exchange.config.file import Config
-from replicated_exchange.exchange.output import first_lines, say
+from replicated_exchange.exchange.terminal.output import first_lines, say
 from replicated_exchange.oms.events import AccountBooked, AccountCalled, ExecutionBusted
 from replicated_exchange.oms.operators.declaration import EFFECT
 from replicated_exchange.oms.price import format_due

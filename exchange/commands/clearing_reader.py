@@ -15,10 +15,10 @@ from replicated_exchange.exchange.commands.nodes import concerned
 from replicated_exchange.exchange.commands.options import ExitWith, Failed, reraised
 from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.file import Config
-from replicated_exchange.exchange.nodes import Nodes
-from replicated_exchange.exchange.output import counted, warn
+from replicated_exchange.exchange.connections.nodes import Nodes
 from replicated_exchange.exchange.records.all_stores import naming
 from replicated_exchange.exchange.records.store_reader import StoreReader
+from replicated_exchange.exchange.terminal.output import counted, warn
 from replicated_exchange.oms.events import Event, EventKind, SharesLent
 from replicated_exchange.oms.settlement_dates import date_text
 from replicated_exchange.posttrade.consumer import Unavailable

@@ -35,7 +35,7 @@ from replicated_exchange.exchange.console.desk import Desk
 from replicated_exchange.exchange.console.gateways import AnswerLost, Gateways, NotSent
 from replicated_exchange.exchange.console.prompt import Prompt, run_script
 from replicated_exchange.exchange.console.session import Session
-from replicated_exchange.exchange.output import tell, warn
+from replicated_exchange.exchange.terminal.output import tell, warn
 
 
 @verb(cli, "console", "exchange console --user ann", shared=(config_option,))

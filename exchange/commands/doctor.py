@@ -20,8 +20,8 @@ from replicated_exchange.exchange.commands.options import (
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.config.keys import HIGHEST_PORT
 from replicated_exchange.exchange.doctor.check import Check
-from replicated_exchange.exchange.output import counted, joined, report
 from replicated_exchange.exchange.supervision.lifecycle import chosen_partitions
+from replicated_exchange.exchange.terminal.output import counted, joined, report
 
 _NTP_PORT: Final = 123
 _WIDTH: Final = 100

@@ -12,10 +12,10 @@ from replicated_exchange.exchange.commands import options
 from replicated_exchange.exchange.commands.options import Failed, cli, config_verb
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.config.process_table import NODE, POST_TRADE
-from replicated_exchange.exchange.output import config_words, joined, program, report, warn
-from replicated_exchange.exchange.processes import embedding_pid
+from replicated_exchange.exchange.machine.processes import embedding_pid
 from replicated_exchange.exchange.roll.control import SupervisorLink
 from replicated_exchange.exchange.supervision import lifecycle
+from replicated_exchange.exchange.terminal.output import config_words, joined, program, report, warn
 from replicated_exchange.gateway.control import Refused
 
 _POLL_S = 0.05

@@ -16,7 +16,7 @@ from replicated_exchange.exchange.commands.options import FILE
 from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.config.process_table import WEB
-from replicated_exchange.exchange.output import warn
+from replicated_exchange.exchange.terminal.output import warn
 
 _KEY: Final = {"APCA-API-KEY-ID": "APCA_API_KEY_ID", "APCA-API-SECRET-KEY": "APCA_API_SECRET_KEY"}
 """The variable of each header."""

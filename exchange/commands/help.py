@@ -5,8 +5,8 @@ from __future__ import annotations
 import click
 from click.shell_completion import get_completion_class
 
-from replicated_exchange.exchange import streams
 from replicated_exchange.exchange.commands.options import cli, verb
+from replicated_exchange.exchange.terminal import streams
 
 
 @verb(cli, "help", "exchange help market halt")

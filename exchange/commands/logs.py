@@ -14,7 +14,6 @@ import click
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.machine.extras import IN_IMAGE
 from replicated_exchange.cluster.server.plain_text import plain
-from replicated_exchange.exchange import streams
 from replicated_exchange.exchange.commands.options import (
     COUNT,
     Failed,
@@ -26,10 +25,11 @@ from replicated_exchange.exchange.commands.options import (
 from replicated_exchange.exchange.commands.parameters import selection_argument
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.config.partitions import FOLDER_PREFIX
-from replicated_exchange.exchange.log_reader import LogReader, merged
-from replicated_exchange.exchange.other_folders import data_folders
-from replicated_exchange.exchange.output import config_words, joined, program
+from replicated_exchange.exchange.folders.other_folders import data_folders
+from replicated_exchange.exchange.machine.log_reader import LogReader, merged
 from replicated_exchange.exchange.supervision.lifecycle import chosen_partitions
+from replicated_exchange.exchange.terminal import streams
+from replicated_exchange.exchange.terminal.output import config_words, joined, program
 
 _POLL_S: Final = 0.2
 

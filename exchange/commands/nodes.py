@@ -21,8 +21,8 @@ from replicated_exchange.exchange.commands.options import EXIT_OK, ExitWith, Fai
 from replicated_exchange.exchange.commands.partition_scope import current_scope
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.config.partitions import check_against_node
-from replicated_exchange.exchange.nodes import Nodes
-from replicated_exchange.exchange.output import first_lines, listed, report, say
+from replicated_exchange.exchange.connections.nodes import Nodes
+from replicated_exchange.exchange.terminal.output import first_lines, listed, report, say
 from replicated_exchange.gateway.all_partitions import answers
 from replicated_exchange.gateway.all_partitions.nodes import AWAY, Partitions, local_number
 from replicated_exchange.oms.commands import Command
@@ -113,7 +113,10 @@ def held_configuration(
     config: Config, accounts: Iterable[str] = (), *, of_leader: bool = False
 ) -> ReplicatedConfiguration | None:
     """As node_queries.configuration, with the instruments of all partitions concerned."""
-    from replicated_exchange.exchange.node_queries import configuration, whole_configuration
+    from replicated_exchange.exchange.connections.node_queries import (
+        configuration,
+        whole_configuration,
+    )
 
     if not config.partitions:
         return on_nodes(config, configuration, accounts, of_leader=of_leader)

@@ -16,17 +16,17 @@ import click
 from replicated_exchange.cluster.codec import REASON_LENGTH
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.tools.admin import Unreachable, exchange_of_majority
-from replicated_exchange.exchange import streams
-from replicated_exchange.exchange.command_tree import cli as cli  # noqa: PLC0414
+from replicated_exchange.exchange.checks.machine_clock import guard_command
+from replicated_exchange.exchange.command_line.command_tree import cli as cli  # noqa: PLC0414
 from replicated_exchange.exchange.commands import partition_scope
 from replicated_exchange.exchange.commands.parameters import Command, Option, wants_help
 from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.file import FILE_NAME, Config, load
 from replicated_exchange.exchange.config.partitions import check_against_folder
 from replicated_exchange.exchange.config.text_file import first_line
-from replicated_exchange.exchange.machine_clock import guard_command
-from replicated_exchange.exchange.nodes import Nodes
-from replicated_exchange.exchange.output import LONGEST_LIST, joined, say
+from replicated_exchange.exchange.connections.nodes import Nodes
+from replicated_exchange.exchange.terminal import streams
+from replicated_exchange.exchange.terminal.output import LONGEST_LIST, joined, say
 from replicated_exchange.oms.calendar import Calendar
 
 EXIT_OK = 0
@@ -143,7 +143,7 @@ def _chosen(path: Path | None) -> Config:
     try:
         whole = load(path)
     except ConfigError:
-        from replicated_exchange.exchange.data_at_rest import check_unlocked
+        from replicated_exchange.exchange.folders.data_at_rest import check_unlocked
 
         check_unlocked([path] if path else [])
         raise
@@ -234,7 +234,10 @@ def name_exchange(config: Config) -> None:
 
 
 def _name_partition(config: Config) -> None:
-    from replicated_exchange.exchange.exchange_ids import configured_exchange, running_exchanges
+    from replicated_exchange.exchange.folders.exchange_ids import (
+        configured_exchange,
+        running_exchanges,
+    )
 
     meant, found = configured_exchange(config), {}
     with contextlib.suppress(Unreachable):  # the verb itself reports unreachable nodes

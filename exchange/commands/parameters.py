@@ -13,8 +13,8 @@ from typing import Any, Final
 import click
 from click.types import FloatParamType, IntParamType
 
-from replicated_exchange.exchange import streams
-from replicated_exchange.exchange.typed_numbers import is_identifier, ungrouped
+from replicated_exchange.exchange.terminal import streams
+from replicated_exchange.exchange.terminal.typed_numbers import is_identifier, ungrouped
 
 _NO_UTF_8: Final = re.compile(r"[\ud800-\udfff]")
 """Python gives an argument these characters for the bytes that it cannot decode."""

@@ -9,8 +9,8 @@ from typing import Any, Final
 
 import click
 
-from replicated_exchange.exchange.output import say, warn
-from replicated_exchange.exchange.partition_remedies import with_partition
+from replicated_exchange.exchange.terminal.output import say, warn
+from replicated_exchange.exchange.terminal.partition_remedies import with_partition
 
 _KEY: Final = "partition_scope"
 _NEEDS_ONE: Final = {

@@ -12,8 +12,8 @@ from replicated_exchange.cluster.errors import NoQuorum, Unreachable
 from replicated_exchange.exchange.commands.nodes import concerned
 from replicated_exchange.exchange.commands.options import EXIT_PROBLEM, ExitWith, named_partition
 from replicated_exchange.exchange.config.file import Config
-from replicated_exchange.exchange.output import COLLECTED, report, say, tell, wants_json
-from replicated_exchange.exchange.partition_remedies import with_partition
+from replicated_exchange.exchange.terminal.output import COLLECTED, report, say, tell, wants_json
+from replicated_exchange.exchange.terminal.partition_remedies import with_partition
 
 
 def home_last(config: Config) -> list[Config]:

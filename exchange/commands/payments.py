@@ -11,7 +11,6 @@ from replicated_exchange.cluster.errors import Unreachable
 from replicated_exchange.cluster.gaps import MAY_BE_PAID
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.tools import admin
-from replicated_exchange.exchange import streams
 from replicated_exchange.exchange.commands.nodes import (
     act,
     ask,
@@ -21,7 +20,8 @@ from replicated_exchange.exchange.commands.nodes import (
 )
 from replicated_exchange.exchange.commands.options import Failed, Function, confirm, yes_option
 from replicated_exchange.exchange.config.file import Config
-from replicated_exchange.exchange.output import LONGEST_LIST, say, warn
+from replicated_exchange.exchange.terminal import streams
+from replicated_exchange.exchange.terminal.output import LONGEST_LIST, say, warn
 from replicated_exchange.oms.commands import Command, CommandKind
 from replicated_exchange.oms.events import Event
 from replicated_exchange.oms.operators.outcomes import result_of

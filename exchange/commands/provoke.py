@@ -25,10 +25,14 @@ from replicated_exchange.exchange.config.errors import several
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.config.process_table import FIX, WEB
 from replicated_exchange.exchange.config.settings import session_gateway_settings
-from replicated_exchange.exchange.http_client import CONNECT_ERRORS, enable_faults, get_json
-from replicated_exchange.exchange.node_queries import configuration
-from replicated_exchange.exchange.output import Table, joined, report, say
-from replicated_exchange.exchange.volumes import seen_by
+from replicated_exchange.exchange.connections.http_client import (
+    CONNECT_ERRORS,
+    enable_faults,
+    get_json,
+)
+from replicated_exchange.exchange.connections.node_queries import configuration
+from replicated_exchange.exchange.machine.volumes import seen_by
+from replicated_exchange.exchange.terminal.output import Table, joined, report, say
 from replicated_exchange.gateway.fix.faults.enabling import HAS_SPARE, members_problem
 from replicated_exchange.oms.commands import HOME, AddReferenceData, CommandKind, Provoke
 from replicated_exchange.oms.events.table import decode

@@ -9,7 +9,7 @@ from typing import Any, Final
 import click
 
 from replicated_exchange.exchange.commands.payments import ask_about
-from replicated_exchange.exchange.typed_numbers import ungrouped
+from replicated_exchange.exchange.terminal.typed_numbers import ungrouped
 
 LEAST_PLAUSIBLE_BPS: Final = 500
 """A third of the rate of portfolio margin."""

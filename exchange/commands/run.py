@@ -15,7 +15,6 @@ import click
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.server.tls import is_node_name
 from replicated_exchange.cluster.settings import Address
-from replicated_exchange.exchange import streams
 from replicated_exchange.exchange.commands import options
 from replicated_exchange.exchange.commands.options import (
     EXIT_USAGE,
@@ -32,17 +31,18 @@ from replicated_exchange.exchange.config.process_table import NODE, OUCH, PROCES
 from replicated_exchange.exchange.config.sections import Addresses
 from replicated_exchange.exchange.config.simulated_traders import users_at
 from replicated_exchange.exchange.config.warnings import warnings
-from replicated_exchange.exchange.exchange_ids import learn_nodes
-from replicated_exchange.exchange.output import config_words, program, say
-from replicated_exchange.exchange.processes import (
+from replicated_exchange.exchange.folders.exchange_ids import learn_nodes
+from replicated_exchange.exchange.machine.processes import (
     check_data_dir,
     command_line,
     end_with_parent,
     find_process,
     running_pid,
 )
-from replicated_exchange.exchange.traders_status import guard_of
-from replicated_exchange.exchange.tuning import environment_of
+from replicated_exchange.exchange.machine.tuning import environment_of
+from replicated_exchange.exchange.status.traders_status import guard_of
+from replicated_exchange.exchange.terminal import streams
+from replicated_exchange.exchange.terminal.output import config_words, program, say
 
 _START_S: Final = 300
 _supervised_option = click.option("--supervised", type=int, default=None, hidden=True)
@@ -220,9 +220,9 @@ def _start_ended(partitions: list[Config], timeout_s: int, as_json: bool) -> boo
 
 def _check_time(partitions: list[Config], *, may_ask: bool) -> None:
     """An unattended start always continues, because the time may really have passed."""
-    from replicated_exchange.cluster.clock import about_long_stop
-    from replicated_exchange.cluster.long_stops import SUSPICIOUS_NS
-    from replicated_exchange.exchange.long_stop import long_stop_ns
+    from replicated_exchange.cluster.clocks.long_stops import SUSPICIOUS_NS
+    from replicated_exchange.cluster.replication.clock import about_long_stop
+    from replicated_exchange.exchange.status.long_stop import long_stop_ns
 
     if passed_ns := long_stop_ns(
         [one for each in partitions for one in each.data_dir.glob("node-*")]

@@ -10,7 +10,6 @@ from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.settings import Durability
 from replicated_exchange.cluster.tools import topology
 from replicated_exchange.cluster.tools.admin import NoQuorum, Unreachable, state_hash
-from replicated_exchange.exchange.bug_status import bug_warnings, internal_errors
 from replicated_exchange.exchange.commands.options import (
     EXIT_NO_QUORUM,
     EXIT_OK,
@@ -24,18 +23,15 @@ from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.file import Config, is_loopback
 from replicated_exchange.exchange.config.partitions import check_against_node
 from replicated_exchange.exchange.config.process_table import WEB
-from replicated_exchange.exchange.failed_nodes import IF_ALL_STOP, failure_lines
-from replicated_exchange.exchange.http_client import (
+from replicated_exchange.exchange.connections.http_client import (
     aliases_in,
     leader_of,
     node_statuses,
     without_aliases,
 )
-from replicated_exchange.exchange.nodes import Nodes
-from replicated_exchange.exchange.output import Table, joined, report
-from replicated_exchange.exchange.pair_status import pair_lines, pair_statuses
-from replicated_exchange.exchange.pairs import absent_among, reasons_of
-from replicated_exchange.exchange.partition_remedies import with_partition
+from replicated_exchange.exchange.connections.nodes import Nodes
+from replicated_exchange.exchange.connections.pairs import absent_among, reasons_of
+from replicated_exchange.exchange.machine.volumes import settings_warnings
 from replicated_exchange.exchange.records.lags import (
     add_lags,
     late_parts,
@@ -48,10 +44,14 @@ from replicated_exchange.exchange.records.posttrade_status import (
     post_trade_lines,
     post_trade_status,
 )
-from replicated_exchange.exchange.relay_status import relay_statuses
+from replicated_exchange.exchange.status.bug_status import bug_warnings, internal_errors
+from replicated_exchange.exchange.status.failed_nodes import IF_ALL_STOP, failure_lines
+from replicated_exchange.exchange.status.pair_status import pair_lines, pair_statuses
+from replicated_exchange.exchange.status.relay_status import relay_statuses
+from replicated_exchange.exchange.status.traders_status import read_status, status_line
 from replicated_exchange.exchange.supervision.lifecycle import chosen_partitions
-from replicated_exchange.exchange.traders_status import read_status, status_line
-from replicated_exchange.exchange.volumes import settings_warnings
+from replicated_exchange.exchange.terminal.output import Table, joined, report
+from replicated_exchange.exchange.terminal.partition_remedies import with_partition
 from replicated_exchange.gateway.relay.problems import relay_problems
 from replicated_exchange.oms.commands.partitions import HOME
 
@@ -187,7 +187,7 @@ def _examine(config: Config) -> tuple[dict[str, Any], tuple[Table, *tuple[str, .
     facts["internal_errors"] = system.run(internal_errors(config)) if answering else []
     lines += bug_warnings(facts["internal_errors"])
     if config.sites.of_nodes and answering:
-        from replicated_exchange.exchange.site_files import compare_sites
+        from replicated_exchange.exchange.checks.site_files import compare_sites
 
         files = system.run(compare_sites(config))
         facts["differing_keys"] = None if files.unknown else files.keys

@@ -15,7 +15,6 @@ import click
 
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.machine.extras import missing_extra
-from replicated_exchange.exchange import streams
 from replicated_exchange.exchange.commands.dates import local_calendar
 from replicated_exchange.exchange.commands.options import (
     EXIT_BUG,
@@ -31,8 +30,9 @@ from replicated_exchange.exchange.commands.options import (
     named_partition,
 )
 from replicated_exchange.exchange.config.file import Config
-from replicated_exchange.exchange.output import print_json, wants_json
 from replicated_exchange.exchange.supervision.lifecycle import chosen_partitions
+from replicated_exchange.exchange.terminal import streams
+from replicated_exchange.exchange.terminal.output import print_json, wants_json
 
 if TYPE_CHECKING:
     from replicated_exchange.exchange.top.monitor import Monitor

@@ -22,11 +22,11 @@ from typing import Annotated, Any, Final, TypeAlias, TypeVar
 
 from msgspec import Meta
 
-from replicated_exchange.cluster.access import EVERYBODY
 from replicated_exchange.cluster.codec import MAX_OWNERS
-from replicated_exchange.cluster.directory import read_copy, read_learned
-from replicated_exchange.cluster.identity import listed
-from replicated_exchange.cluster.membership import Membership
+from replicated_exchange.cluster.members.access import EVERYBODY
+from replicated_exchange.cluster.members.identity import listed
+from replicated_exchange.cluster.members.membership import Membership
+from replicated_exchange.cluster.network.directory import read_copy, read_learned
 from replicated_exchange.cluster.settings import NO_KEY, Address
 from replicated_exchange.exchange.config import added_sessions, keys, location, members, sections
 from replicated_exchange.exchange.config.archive import ArchiveSection, check_archive

@@ -24,7 +24,7 @@ from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 
 from msgspec import Meta
 
-from replicated_exchange.cluster.identity import ID_LENGTH_MAX
+from replicated_exchange.cluster.members.identity import ID_LENGTH_MAX
 from replicated_exchange.cluster.server.admission.passwords import PasswordHash
 from replicated_exchange.cluster.settings import BY_NAME, CASELESS, NO_KEY, SECRET, Address, Text
 from replicated_exchange.exchange.config.errors import ConfigError

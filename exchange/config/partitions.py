@@ -13,7 +13,7 @@ from typing import Annotated, Any, Final, TypeAlias
 
 from msgspec import Meta
 
-from replicated_exchange.cluster.identity import ID_LENGTH_MAX
+from replicated_exchange.cluster.members.identity import ID_LENGTH_MAX
 from replicated_exchange.cluster.settings import Address
 from replicated_exchange.exchange.config import keys
 from replicated_exchange.exchange.config.errors import ConfigError

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from typing import Final, NamedTuple
 
-from replicated_exchange.cluster.access import Role
+from replicated_exchange.cluster.members.access import Role
 from replicated_exchange.cluster.server.tls import WITNESS_NAME, client_name, node_name
 from replicated_exchange.cluster.settings import Address
 

@@ -14,7 +14,7 @@ from typing import Annotated
 
 from msgspec import Meta
 
-from replicated_exchange.cluster.access import OPERATOR
+from replicated_exchange.cluster.members.access import OPERATOR
 from replicated_exchange.cluster.server.admission.addresses import Network
 from replicated_exchange.cluster.settings import NO_KEY, Address, ReplicationSettings, Text
 from replicated_exchange.exchange.config import keys

@@ -11,9 +11,9 @@ from functools import lru_cache
 from typing import Any, Final
 from urllib.parse import urlsplit
 
-from replicated_exchange.cluster.access import EVERYBODY, OPERATOR, Grant, Role
-from replicated_exchange.cluster.directory import NodeDirectory
-from replicated_exchange.cluster.membership import Member, Membership, with_addresses
+from replicated_exchange.cluster.members.access import EVERYBODY, OPERATOR, Grant, Role
+from replicated_exchange.cluster.members.membership import Member, Membership, with_addresses
+from replicated_exchange.cluster.network.directory import NodeDirectory
 from replicated_exchange.cluster.server.admission.tls import ListenerTls
 from replicated_exchange.cluster.server.tls import TlsError, client_name, shared_client_context
 from replicated_exchange.cluster.settings import Address, NodeSettings, SiteRules, TlsSettings

@@ -18,7 +18,7 @@ from urllib.parse import urlencode
 
 from replicated_exchange.exchange.console.gateways import Answer, AnswerLost, Gateways, NotSent
 from replicated_exchange.exchange.console.language import Mistake
-from replicated_exchange.exchange.output import warn
+from replicated_exchange.exchange.terminal.output import warn
 from replicated_exchange.protocols.event_positions import partition_of
 
 _LOOKS: Final = 4

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from itertools import zip_longest
 from typing import Any
 
-from replicated_exchange.exchange.output import print_table, tell
+from replicated_exchange.exchange.terminal.output import print_table, tell
 
 
 def print_book(book: Mapping[str, Any]) -> None:

@@ -10,7 +10,7 @@ import re
 from collections.abc import Callable, Iterator, Sequence
 from typing import Any, Final
 
-from replicated_exchange.exchange.typed_numbers import ungrouped
+from replicated_exchange.exchange.terminal.typed_numbers import ungrouped
 
 SIDES: Final = {"buy": "BUY", "sell": "SELL", "short": "SELL_SHORT"}
 _TIMES: Final = {

@@ -16,7 +16,7 @@ from replicated_exchange.cluster.server.plain_text import plain
 from replicated_exchange.exchange.console import language
 from replicated_exchange.exchange.console.gateways import Gateways
 from replicated_exchange.exchange.console.session import Session
-from replicated_exchange.exchange.output import tell
+from replicated_exchange.exchange.terminal.output import tell
 
 _ENDS: Final = ("quit", "exit")
 _SUBSCRIBE_S: Final = 5.0

@@ -14,7 +14,7 @@ from replicated_exchange.exchange.console import language
 from replicated_exchange.exchange.console.desk import Desk, Order, Refused, Unknown
 from replicated_exchange.exchange.console.ladder import print_book
 from replicated_exchange.exchange.console.language import Mistake
-from replicated_exchange.exchange.output import counted, print_table, tell
+from replicated_exchange.exchange.terminal.output import counted, print_table, tell
 from replicated_exchange.oms.calendar import zone_named
 
 HELP: Final = """\

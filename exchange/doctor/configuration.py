@@ -5,15 +5,18 @@ from __future__ import annotations
 from collections.abc import Iterator
 from datetime import UTC, datetime
 
-from replicated_exchange.cluster.access import OPERATOR
-from replicated_exchange.exchange.certificates import Found, certificates_of
+from replicated_exchange.cluster.members.access import OPERATOR
+from replicated_exchange.exchange.checks.stored_configuration import check_feed_session
 from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.exposure import findings
 from replicated_exchange.exchange.config.settings import tls_settings
 from replicated_exchange.exchange.doctor.check import Check, Fault, of_faults, skipped
 from replicated_exchange.exchange.doctor.machine import Machine
-from replicated_exchange.exchange.processes import check_no_unfinished_restore, check_not_nested
-from replicated_exchange.exchange.stored_configuration import check_feed_session
+from replicated_exchange.exchange.folders.certificates import Found, certificates_of
+from replicated_exchange.exchange.machine.processes import (
+    check_no_unfinished_restore,
+    check_not_nested,
+)
 from replicated_exchange.exchange.wiring.running import WARN_DAYS
 
 

@@ -9,7 +9,7 @@ from replicated_exchange.exchange.config.process_table import NODE
 from replicated_exchange.exchange.config.tuning import ranges_text, read_ranges
 from replicated_exchange.exchange.doctor.check import Check, Fault, judged, of_faults, skipped
 from replicated_exchange.exchange.doctor.machine import Machine
-from replicated_exchange.exchange.tuning import allowed_cores
+from replicated_exchange.exchange.machine.tuning import allowed_cores
 
 STEAL_MAX: Final = 0.001
 """Even a virtual machine with cores of its own loses a few ticks to its host."""

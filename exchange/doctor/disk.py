@@ -12,17 +12,17 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
 
-from replicated_exchange.cluster.disk_space import Reserve
+from replicated_exchange.cluster.retention.disk_space import Reserve
 from replicated_exchange.exchange.config.process_table import POST_TRADE
-from replicated_exchange.exchange.data_at_rest import (
+from replicated_exchange.exchange.doctor.check import Check, Fault, of_faults, size_text, skipped
+from replicated_exchange.exchange.doctor.machine import Machine
+from replicated_exchange.exchange.folders.data_at_rest import (
     Storage,
     folders_of,
     locked_around,
     temporary_folders,
 )
-from replicated_exchange.exchange.doctor.check import Check, Fault, of_faults, size_text, skipped
-from replicated_exchange.exchange.doctor.machine import Machine
-from replicated_exchange.exchange.exchange_ids import has_own_archive
+from replicated_exchange.exchange.folders.exchange_ids import has_own_archive
 from replicated_exchange.exchange.supervision.lifecycle import supervisor_environment
 
 FLUSHES: Final = 200

@@ -10,7 +10,7 @@ from typing import Final
 
 from replicated_exchange.exchange.doctor.check import Check, skipped
 from replicated_exchange.exchange.doctor.machine import Machine
-from replicated_exchange.exchange.output import counted, time_text
+from replicated_exchange.exchange.terminal.output import counted, time_text
 
 _NAME: Final = "keys.saved"
 _TASK: Final = "Run `exchange recovery save-keys FILE`"
@@ -19,7 +19,7 @@ _TASK: Final = "Run `exchange recovery save-keys FILE`"
 def checks(machine: Machine) -> Iterator[Check]:
     """The group `keys`."""
     from replicated_exchange.exchange.backups.saved_keys import MachineKeys, summary  # noqa: PLC0415
-    from replicated_exchange.exchange.personal_data import PersonalData, PersonalDataError  # noqa: PLC0415
+    from replicated_exchange.exchange.folders.personal_data import PersonalData, PersonalDataError  # noqa: PLC0415
 
     home = machine.config.of_partition(0)
     try:

@@ -11,7 +11,7 @@ from pathlib import Path
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.config.process_table import NODE, WITNESS, Process
 from replicated_exchange.exchange.config.tuning import read_ranges
-from replicated_exchange.exchange.processes import running_pid
+from replicated_exchange.exchange.machine.processes import running_pid
 
 
 @dataclass(frozen=True)

@@ -11,7 +11,7 @@ from replicated_exchange.cluster.machine import system
 from replicated_exchange.exchange.doctor.check import Check, Fault, of_faults
 from replicated_exchange.exchange.doctor.examination import NAMES, examine, named
 from replicated_exchange.exchange.doctor.machine import Machine
-from replicated_exchange.exchange.relay_status import relay_statuses
+from replicated_exchange.exchange.status.relay_status import relay_statuses
 from replicated_exchange.gateway.relay.problems import relay_problems
 
 _OF_PEERS: Final = named(["peers"])

@@ -9,25 +9,25 @@ from collections.abc import Iterator
 from typing import Any, Final, NamedTuple
 
 from replicated_exchange import native
-from replicated_exchange.cluster.access import OPERATOR
 from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.members.access import OPERATOR
 from replicated_exchange.cluster.tools import admin
 from replicated_exchange.cluster.tools.topology import LAG_S_MAX, problems, topology
+from replicated_exchange.exchange.checks.site_files import Comparison, compare_sites
 from replicated_exchange.exchange.config.differences import zone_warning
 from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.process_table import NODE
 from replicated_exchange.exchange.config.settings import has_https
+from replicated_exchange.exchange.connections.http_client import build_of, leader_of, readiness
+from replicated_exchange.exchange.connections.nodes import Nodes
+from replicated_exchange.exchange.connections.pairs import absent_among, not_ready
 from replicated_exchange.exchange.doctor import sites, spares
 from replicated_exchange.exchange.doctor.check import Check, Fault, of_faults, skipped
 from replicated_exchange.exchange.doctor.clock import ERROR_S_MAX, SET_THE_CLOCK
 from replicated_exchange.exchange.doctor.machine import Machine
-from replicated_exchange.exchange.exchange_ids import configured_exchange
-from replicated_exchange.exchange.http_client import build_of, leader_of, readiness
-from replicated_exchange.exchange.nodes import Nodes
-from replicated_exchange.exchange.pair_status import PairStatus, pair_statuses
-from replicated_exchange.exchange.pairs import absent_among, not_ready
+from replicated_exchange.exchange.folders.exchange_ids import configured_exchange
 from replicated_exchange.exchange.records.posttrade_status import post_trade_status
-from replicated_exchange.exchange.site_files import Comparison, compare_sites
+from replicated_exchange.exchange.status.pair_status import PairStatus, pair_statuses
 from replicated_exchange.exchange.wiring.running import build_labels
 
 TIMEOUT_S: Final = 3.0

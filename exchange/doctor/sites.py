@@ -6,13 +6,13 @@ from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
 from replicated_exchange.cluster.sites.safety import facts_of, value_text
+from replicated_exchange.exchange.checks.site_files import REMEDY, Comparison
 from replicated_exchange.exchange.config.process_table import MARKET_DATA, WITNESS
 from replicated_exchange.exchange.config.sites import waiting_text
 from replicated_exchange.exchange.doctor.check import Check, Fault, of_faults, skipped
 from replicated_exchange.exchange.doctor.machine import Machine
-from replicated_exchange.exchange.output import joined
 from replicated_exchange.exchange.records.posttrade_status import post_trade_lines
-from replicated_exchange.exchange.site_files import REMEDY, Comparison
+from replicated_exchange.exchange.terminal.output import joined
 
 _START: Final = "Start each, read data/log/NAME.log on its machine, and allow its HTTP port."
 _WARNING: Final = "WARNING: "

@@ -6,10 +6,10 @@ from collections.abc import Sequence
 
 from replicated_exchange.exchange.config.file import is_loopback
 from replicated_exchange.exchange.config.process_table import NODE, Process
+from replicated_exchange.exchange.connections.pairs import pair_of
 from replicated_exchange.exchange.doctor.check import Check, Fault, of_faults, skipped
 from replicated_exchange.exchange.doctor.machine import Machine
-from replicated_exchange.exchange.pair_status import GUIDE, PairStatus, pair_lines
-from replicated_exchange.exchange.pairs import pair_of
+from replicated_exchange.exchange.status.pair_status import GUIDE, PairStatus, pair_lines
 
 
 def readiness(pairs: Sequence[PairStatus] | None) -> Check:

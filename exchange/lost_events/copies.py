@@ -11,9 +11,9 @@ from pathlib import Path
 from typing import Any, Final, NamedTuple
 
 from replicated_exchange.cluster.codec import CodecError, unpack
-from replicated_exchange.cluster.failed_entry import Rehearsal
 from replicated_exchange.cluster.gaps import Gap, base_of
-from replicated_exchange.cluster.new_history import TERM_STEP, is_restored
+from replicated_exchange.cluster.recovery.failed_entry import Rehearsal
+from replicated_exchange.cluster.replication.new_history import TERM_STEP, is_restored
 from replicated_exchange.cluster.sites import losses
 from replicated_exchange.cluster.snapshots.node_storage import EVENTS
 from replicated_exchange.cluster.snapshots.rebuild import read_journal

@@ -20,7 +20,7 @@ from replicated_exchange.exchange.lost_events.copies import (
     open_ends,
 )
 from replicated_exchange.exchange.lost_events.effects import Item, items_in
-from replicated_exchange.exchange.output import counted, first_lines, joined, time_text
+from replicated_exchange.exchange.terminal.output import counted, first_lines, joined, time_text
 from replicated_exchange.oms.price import format_exactly
 
 

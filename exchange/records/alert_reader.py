@@ -7,11 +7,11 @@ import asyncio
 from collections.abc import Callable, Mapping
 from typing import Any, Final
 
-from replicated_exchange.cluster.access import OPERATOR
+from replicated_exchange.cluster.members.access import OPERATOR
 from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.connections.serving_records import of_serving
 from replicated_exchange.exchange.records.store_location import alerts_path
 from replicated_exchange.exchange.records.store_reader import operators_port
-from replicated_exchange.exchange.serving_records import of_serving
 from replicated_exchange.posttrade.consumer import Unavailable
 from replicated_exchange.posttrade.reports import remote
 

@@ -17,7 +17,7 @@ from replicated_exchange.exchange.config.archive import FLUSH_S
 from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.config.process_table import NODE, Process
-from replicated_exchange.exchange.http_client import node_statuses
+from replicated_exchange.exchange.connections.http_client import node_statuses
 from replicated_exchange.exchange.records.archive_location import (
     FEW_ATTEMPTS,
     archive_client,

@@ -19,8 +19,8 @@ from replicated_exchange.exchange.config.archive import (
 from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.config.process_table import POST_TRADE, Process
-from replicated_exchange.exchange.exchange_ids import configured_exchange, has_own_archive
-from replicated_exchange.exchange.nodes import Nodes
+from replicated_exchange.exchange.connections.nodes import Nodes
+from replicated_exchange.exchange.folders.exchange_ids import configured_exchange, has_own_archive
 from replicated_exchange.oms.events.table import Category, kinds_of
 from replicated_exchange.posttrade.consumer import EventSource, Unavailable
 

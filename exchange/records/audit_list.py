@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 from replicated_exchange.cluster.gaps import Gaps
 from replicated_exchange.cluster.reader import EventReader, Position
-from replicated_exchange.cluster.replica import Action
+from replicated_exchange.cluster.replication.replica import Action
 from replicated_exchange.oms.events import EventKind
 from replicated_exchange.oms.operators.records import Record
 from replicated_exchange.posttrade.archive.actions import STARTING_KINDS, Actions, Numbered

@@ -10,11 +10,11 @@ from typing import TYPE_CHECKING, Final
 
 import click
 
-from replicated_exchange.cluster.access import OPERATOR
+from replicated_exchange.cluster.members.access import OPERATOR
 from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.file import Config
-from replicated_exchange.exchange.exchange_ids import configured_exchange
-from replicated_exchange.exchange.nodes import Nodes
+from replicated_exchange.exchange.connections.nodes import Nodes
+from replicated_exchange.exchange.folders.exchange_ids import configured_exchange
 from replicated_exchange.exchange.records.archive_location import open_archive
 from replicated_exchange.exchange.records.own_records import confirm_archive
 from replicated_exchange.posttrade.archive.history import counting

@@ -15,8 +15,8 @@ from replicated_exchange.cluster.tools import admin
 from replicated_exchange.cluster.tools.consumer_lags import events_after, position_of
 from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.file import Config
-from replicated_exchange.exchange.nodes import Nodes
-from replicated_exchange.exchange.output import counted
+from replicated_exchange.exchange.connections.nodes import Nodes
+from replicated_exchange.exchange.terminal.output import counted
 
 LATE_S: Final = 60.0
 """As for the alert ExchangeReaderLags."""

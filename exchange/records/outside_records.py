@@ -7,7 +7,7 @@ from dataclasses import replace
 
 from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.file import Config
-from replicated_exchange.exchange.exchange_ids import has_no_log, was_reset
+from replicated_exchange.exchange.folders.exchange_ids import has_no_log, was_reset
 from replicated_exchange.exchange.records.archive_location import FEW_ATTEMPTS, open_archive
 from replicated_exchange.exchange.records.store_location import store_location
 from replicated_exchange.posttrade.consumer import Unavailable

@@ -7,15 +7,15 @@ from collections.abc import Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
-from replicated_exchange.cluster.access import OPERATOR
 from replicated_exchange.cluster.errors import ClientRefused, NoQuorum, Unreachable
 from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.members.access import OPERATOR
 from replicated_exchange.cluster.reader import EventReader
 from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.file import Config
-from replicated_exchange.exchange.nodes import Nodes
+from replicated_exchange.exchange.connections.nodes import Nodes
+from replicated_exchange.exchange.connections.serving_records import of_serving
 from replicated_exchange.exchange.records.store_location import store_location
-from replicated_exchange.exchange.serving_records import of_serving
 from replicated_exchange.posttrade.consumer import Unavailable
 from replicated_exchange.posttrade.dates import ZoneChanges, changes_at
 from replicated_exchange.posttrade.same_history import check_store, if_nodes_answer

@@ -10,9 +10,9 @@ from replicated_exchange.cluster.tools.consumer_lags import OF_PARTITION
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.config.process_table import POST_TRADE
 from replicated_exchange.exchange.config.sites import waiting_text
-from replicated_exchange.exchange.http_client import readiness
+from replicated_exchange.exchange.connections.http_client import readiness
+from replicated_exchange.exchange.connections.serving_records import WAITING_PATH, first_answer
 from replicated_exchange.exchange.records.lags import lag_text
-from replicated_exchange.exchange.serving_records import WAITING_PATH, first_answer
 
 _TIMEOUT_S = 1.0
 

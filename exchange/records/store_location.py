@@ -6,7 +6,7 @@ from datetime import UTC, tzinfo
 from pathlib import Path
 
 from replicated_exchange.exchange.config.file import Config
-from replicated_exchange.exchange.exchange_ids import configured_exchange
+from replicated_exchange.exchange.folders.exchange_ids import configured_exchange
 from replicated_exchange.posttrade.fence import Fence
 from replicated_exchange.posttrade.store.database import Location
 

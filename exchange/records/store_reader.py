@@ -10,15 +10,15 @@ from concurrent.futures import Future
 from contextlib import closing
 from typing import Any, Final
 
-from replicated_exchange.cluster.access import OPERATOR
 from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.members.access import OPERATOR
 from replicated_exchange.exchange.config import settings
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.config.process_table import POST_TRADE
-from replicated_exchange.exchange.nodes import Nodes
+from replicated_exchange.exchange.connections.nodes import Nodes
+from replicated_exchange.exchange.connections.serving_records import of_serving
 from replicated_exchange.exchange.records.own_records import confirm_store
 from replicated_exchange.exchange.records.store_location import store_location
-from replicated_exchange.exchange.serving_records import of_serving
 from replicated_exchange.gateway.http.tokens import Tokens, read_or_make_key
 from replicated_exchange.gateway.records.store_search import AskStore
 from replicated_exchange.posttrade.consumer import Unavailable

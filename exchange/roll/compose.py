@@ -8,13 +8,13 @@ import re
 from collections.abc import Sequence
 from typing import Any, Final
 
-from replicated_exchange.exchange.output import joined
 from replicated_exchange.exchange.roll.platform import (
     CommandFailed,
     RollStopped,
     ask_program,
     output_of,
 )
+from replicated_exchange.exchange.terminal.output import joined
 
 _COMMAND_S: Final = 120.0
 _NODE: Final = r"(p\d-)?node-?\d+"

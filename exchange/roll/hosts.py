@@ -9,7 +9,7 @@ from typing import Any, Final
 
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.exchange.config.file import Config
-from replicated_exchange.exchange.processes import find_process, has_started
+from replicated_exchange.exchange.machine.processes import find_process, has_started
 from replicated_exchange.exchange.roll.control import SupervisorLink
 from replicated_exchange.exchange.roll.platform import (
     NotRestarted,

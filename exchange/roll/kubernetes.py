@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 from typing import Any, Final
 
-from replicated_exchange.exchange.pairs import doubted_in, holds_name
+from replicated_exchange.exchange.connections.pairs import doubted_in, holds_name
 from replicated_exchange.exchange.roll.platform import (
     CommandFailed,
     RollStopped,

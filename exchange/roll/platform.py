@@ -10,7 +10,7 @@ from typing import Final, NamedTuple, Protocol
 
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.spares import IS_READY, RAN_ALONE
-from replicated_exchange.exchange.output import counted, joined
+from replicated_exchange.exchange.terminal.output import counted, joined
 
 _LONGEST_QUOTE: Final = 600
 

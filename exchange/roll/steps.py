@@ -9,10 +9,9 @@ from typing import Any, Final
 
 from replicated_exchange.cluster.errors import no_node_answers
 from replicated_exchange.cluster.machine import system
-from replicated_exchange.cluster.status import CLOSE_ENTRIES
+from replicated_exchange.cluster.monitoring.status import CLOSE_ENTRIES
 from replicated_exchange.cluster.tools import admin
-from replicated_exchange.exchange import pairs
-from replicated_exchange.exchange.active_rules import OldProgram, require_known
+from replicated_exchange.exchange.checks.active_rules import OldProgram, require_known
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.config.process_table import (
     MARKET_DATA,
@@ -25,9 +24,14 @@ from replicated_exchange.exchange.config.settings import (
     has_https,
 )
 from replicated_exchange.exchange.config.sites import waiting_text
-from replicated_exchange.exchange.http_client import leader_of, readiness, without_aliases
-from replicated_exchange.exchange.nodes import Nodes
-from replicated_exchange.exchange.processes import find_process
+from replicated_exchange.exchange.connections import pairs
+from replicated_exchange.exchange.connections.http_client import (
+    leader_of,
+    readiness,
+    without_aliases,
+)
+from replicated_exchange.exchange.connections.nodes import Nodes
+from replicated_exchange.exchange.machine.processes import find_process
 from replicated_exchange.exchange.roll.platform import (
     RollStopped,
     chosen,

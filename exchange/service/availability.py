@@ -1,11 +1,11 @@
-"""The trading time and the causes of an outage, which cluster/availability.py counts."""
+"""The trading time and the causes of an outage, which cluster/monitoring/availability.py counts."""
 
 from __future__ import annotations
 
 import re
 from collections.abc import Mapping
 
-from replicated_exchange.cluster.availability import SILENT_S
+from replicated_exchange.cluster.monitoring.availability import SILENT_S
 from replicated_exchange.exchange.service.trading_day import TradingDays
 from replicated_exchange.oms.state.exchange_state import ExchangeState
 

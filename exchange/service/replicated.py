@@ -8,9 +8,9 @@ from heapq import merge
 from operator import itemgetter
 from typing import Any, Final
 
-from replicated_exchange.cluster.confirmed_losses import confirmation_in
 from replicated_exchange.cluster.machine import system
-from replicated_exchange.cluster.new_history import renumbering
+from replicated_exchange.cluster.replication.confirmed_losses import confirmation_in
+from replicated_exchange.cluster.replication.new_history import renumbering
 from replicated_exchange.cluster.service import (
     Command,
     Event,

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from replicated_exchange.cluster.access import Role
+from replicated_exchange.cluster.members.access import Role
 from replicated_exchange.cluster.service import Event, ServiceAccess
 from replicated_exchange.gateway.records import trade_history
 from replicated_exchange.gateway.records.rows import STEPS

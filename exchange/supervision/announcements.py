@@ -11,7 +11,7 @@ from replicated_exchange.cluster.machine import system
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.config.process_table import FIX, OPERATIONS, OUCH, WEB, Process
 from replicated_exchange.exchange.config.settings import listener_tls
-from replicated_exchange.exchange.output import config_words, joined, program, tell
+from replicated_exchange.exchange.terminal.output import config_words, joined, program, tell
 
 Event = dict[str, Any]
 

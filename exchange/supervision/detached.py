@@ -13,14 +13,14 @@ from replicated_exchange.cluster.machine.build import run_module
 from replicated_exchange.cluster.spares import WAITS
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.config.settings import has_https
+from replicated_exchange.exchange.connections.http_client import readiness
 from replicated_exchange.exchange.data_files import SPARE_RECORDS
-from replicated_exchange.exchange.http_client import readiness
-from replicated_exchange.exchange.log_reader import LogReader
-from replicated_exchange.exchange.output import say
-from replicated_exchange.exchange.processes import writing_to
+from replicated_exchange.exchange.machine.log_reader import LogReader
+from replicated_exchange.exchange.machine.processes import writing_to
+from replicated_exchange.exchange.status.traders_status import NAME as TRADERS
 from replicated_exchange.exchange.supervision.announcements import Event, ending
 from replicated_exchange.exchange.supervision.lifecycle import lock_owner
-from replicated_exchange.exchange.traders_status import NAME as TRADERS
+from replicated_exchange.exchange.terminal.output import say
 
 LOG_NAME: Final = "up"
 _LOG_BYTES: Final = 1 << 20

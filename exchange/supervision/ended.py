@@ -9,12 +9,12 @@ from pathlib import Path
 from typing import Any
 
 from replicated_exchange.exchange.config.file import Config
-from replicated_exchange.exchange.output import say
-from replicated_exchange.exchange.processes import running_pid
+from replicated_exchange.exchange.machine.processes import running_pid
 from replicated_exchange.exchange.roll.control import SupervisorLink
 from replicated_exchange.exchange.roll.platform import RollStopped
 from replicated_exchange.exchange.roll.steps import Steps
 from replicated_exchange.exchange.supervision.lifecycle import supervisor_pid
+from replicated_exchange.exchange.terminal.output import say
 from replicated_exchange.gateway.control import Refused
 
 

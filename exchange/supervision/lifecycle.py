@@ -19,7 +19,7 @@ from typing import Final
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.machine.folders import has_left
 from replicated_exchange.exchange.config.file import Config
-from replicated_exchange.exchange.processes import running_pid, writing_to
+from replicated_exchange.exchange.machine.processes import running_pid, writing_to
 
 _POLL_S: Final = 0.05
 

@@ -15,11 +15,10 @@ from functools import partial
 from replicated_exchange.cluster.consensus.founding import NOT_CREATED
 from replicated_exchange.cluster.machine.build import run_module
 from replicated_exchange.cluster.machine.forks import CRASHES
+from replicated_exchange.cluster.machine.waits import wait_at_most
 from replicated_exchange.cluster.server.tls import is_node_name
 from replicated_exchange.cluster.sites import losses
 from replicated_exchange.cluster.tools.admin import Unreachable
-from replicated_exchange.cluster.waits import wait_at_most
-from replicated_exchange.exchange import pairs
 from replicated_exchange.exchange.config.archive import FLUSH_S
 from replicated_exchange.exchange.config.differences import DIFFERS, differences, zone_warning
 from replicated_exchange.exchange.config.errors import ConfigError
@@ -35,22 +34,23 @@ from replicated_exchange.exchange.config.process_table import (
 )
 from replicated_exchange.exchange.config.shared_keys import with_present_gateways
 from replicated_exchange.exchange.config.sites import check_here
-from replicated_exchange.exchange.failed_nodes import IF_ALL_STOP
-from replicated_exchange.exchange.http_client import leader_of, node_statuses
-from replicated_exchange.exchange.node_queries import configuration
-from replicated_exchange.exchange.nodes import Nodes
-from replicated_exchange.exchange.partition_remedies import with_partition
-from replicated_exchange.exchange.processes import (
+from replicated_exchange.exchange.connections import pairs
+from replicated_exchange.exchange.connections.http_client import leader_of, node_statuses
+from replicated_exchange.exchange.connections.node_queries import configuration
+from replicated_exchange.exchange.connections.nodes import Nodes
+from replicated_exchange.exchange.machine.processes import (
     command_line,
     find_process,
     has_started,
     running_pid,
     traders_line,
 )
+from replicated_exchange.exchange.machine.tuning import environment_of
 from replicated_exchange.exchange.roll import control
+from replicated_exchange.exchange.status.failed_nodes import IF_ALL_STOP
+from replicated_exchange.exchange.status.traders_status import NAME as TRADERS
 from replicated_exchange.exchange.supervision.announcements import Event, as_json, ending
-from replicated_exchange.exchange.traders_status import NAME as TRADERS
-from replicated_exchange.exchange.tuning import environment_of
+from replicated_exchange.exchange.terminal.partition_remedies import with_partition
 from replicated_exchange.gateway.control import Refused
 from replicated_exchange.oms.calendar import TradeDateFacts, ZoneChange
 from replicated_exchange.oms.queries import catalog

@@ -24,16 +24,16 @@ from replicated_exchange.cluster.tools.topology import problems, topology
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.config.process_table import NODE, Process
 from replicated_exchange.exchange.config.settings import has_https
-from replicated_exchange.exchange.exchange_ids import configured_exchange
-from replicated_exchange.exchange.http_client import (
+from replicated_exchange.exchange.connections.http_client import (
     CONNECT_ERRORS,
     get_json,
     get_text,
     one_ready,
     readiness,
 )
-from replicated_exchange.exchange.nodes import Nodes
-from replicated_exchange.exchange.pairs import absent_among
+from replicated_exchange.exchange.connections.nodes import Nodes
+from replicated_exchange.exchange.connections.pairs import absent_among
+from replicated_exchange.exchange.folders.exchange_ids import configured_exchange
 from replicated_exchange.gateway.operations.health import leader_of
 from replicated_exchange.gateway.operations.history import Measurement
 from replicated_exchange.gateway.operations.sampler import Reading, Sampler

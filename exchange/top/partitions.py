@@ -8,7 +8,7 @@ from contextlib import AsyncExitStack
 from typing import Final
 
 from replicated_exchange.exchange.config.file import Config
-from replicated_exchange.exchange.relay_status import relay_statuses
+from replicated_exchange.exchange.status.relay_status import relay_statuses
 from replicated_exchange.exchange.top.monitor import RATES, Facts, Monitor
 from replicated_exchange.gateway.relay.problems import relay_problems
 

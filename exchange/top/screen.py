@@ -16,7 +16,7 @@ from textual.widget import Widget
 from textual.widgets import Footer, Input
 
 from replicated_exchange.cluster.machine import system
-from replicated_exchange.cluster.waits import wait_at_most
+from replicated_exchange.cluster.machine.waits import wait_at_most
 from replicated_exchange.exchange.top import panels
 from replicated_exchange.exchange.top.monitor import LATENCY_WINDOW_S, Facts, Monitor
 from replicated_exchange.exchange.top.partitions import PartitionedMonitor

@@ -9,14 +9,14 @@ from itertools import islice
 from typing import Final, NamedTuple, TypeAlias
 
 from replicated_exchange.cluster.errors import NO_NODE_ANSWERS, NOT_LISTENING, Unreachable
-from replicated_exchange.cluster.tools import admin
-from replicated_exchange.cluster.traces import (
+from replicated_exchange.cluster.replication.traces import (
     NODE_PAGE,
     SAMPLES_KEPT,
     TRACES_QUERY,
     ClientSample,
     NodeSample,
 )
+from replicated_exchange.cluster.tools import admin
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.config.process_table import (
     MARKET_DATA,
@@ -24,9 +24,9 @@ from replicated_exchange.exchange.config.process_table import (
     Process,
     ProcessKind,
 )
-from replicated_exchange.exchange.http_client import CONNECT_ERRORS, get_json, one_ready
-from replicated_exchange.exchange.nodes import Nodes
-from replicated_exchange.exchange.pairs import absent_among
+from replicated_exchange.exchange.connections.http_client import CONNECT_ERRORS, get_json, one_ready
+from replicated_exchange.exchange.connections.nodes import Nodes
+from replicated_exchange.exchange.connections.pairs import absent_among
 from replicated_exchange.exchange.tracing.spans import Trace, joined
 from replicated_exchange.marketdata.arrivals import ARRIVALS_MAX
 

@@ -9,7 +9,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, Final, NamedTuple
 
-from replicated_exchange.cluster.traces import ClientSample, NodeSample
+from replicated_exchange.cluster.replication.traces import ClientSample, NodeSample
 from replicated_exchange.exchange.tracing.requests import Request
 
 STAGES: Final = (

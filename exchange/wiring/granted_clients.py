@@ -13,7 +13,7 @@ from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.tools import admin
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.config.process_table import OUCH, Process
-from replicated_exchange.exchange.nodes import Nodes
+from replicated_exchange.exchange.connections.nodes import Nodes
 from replicated_exchange.exchange.wiring.races import first_of
 from replicated_exchange.gateway import grants
 from replicated_exchange.gateway.grants import Settings

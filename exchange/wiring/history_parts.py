@@ -10,7 +10,7 @@ from replicated_exchange.cluster.errors import ClientRefused, NoQuorum, Unreacha
 from replicated_exchange.cluster.reader import EventReader
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.config.process_table import Process
-from replicated_exchange.exchange.nodes import Nodes
+from replicated_exchange.exchange.connections.nodes import Nodes
 from replicated_exchange.marketdata.feed import ItchFeed
 from replicated_exchange.marketdata.feed_orders import new_orders
 from replicated_exchange.posttrade.consumer import Consumer

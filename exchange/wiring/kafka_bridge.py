@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from replicated_exchange.exchange.config.file import Config, same_names
 from replicated_exchange.exchange.config.process_table import Process
-from replicated_exchange.exchange.nodes import Nodes
+from replicated_exchange.exchange.connections.nodes import Nodes
 from replicated_exchange.oms.events.table import Category
 from replicated_exchange.posttrade.bus.bridge import Bridge
 from replicated_exchange.posttrade.bus.nodes import Nodes as BusNodes

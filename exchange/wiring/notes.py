@@ -1,12 +1,13 @@
-"""Makes the client for the notes that a process leaves at the nodes (cluster/notes.py)."""
+"""Makes the client for the notes that a process leaves at the nodes
+(cluster/client_port/notes.py)."""
 
 from __future__ import annotations
 
-from replicated_exchange.cluster.notes import Notes
+from replicated_exchange.cluster.client_port.notes import Notes
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.config.process_table import Process
-from replicated_exchange.exchange.exchange_ids import exchange_of_gateway
-from replicated_exchange.exchange.nodes import Nodes
+from replicated_exchange.exchange.connections.nodes import Nodes
+from replicated_exchange.exchange.folders.exchange_ids import exchange_of_gateway
 
 
 def notes_of(config: Config, process: Process, site: str = "", *, is_own: bool = True) -> Notes:

@@ -14,7 +14,7 @@ from replicated_exchange.cluster.server.tls import TlsError, load_authority
 from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.config.process_table import Process
-from replicated_exchange.exchange.nodes import Nodes
+from replicated_exchange.exchange.connections.nodes import Nodes
 from replicated_exchange.exchange.records.archive_location import event_source
 from replicated_exchange.posttrade.follower import ConsumerRunner
 from replicated_exchange.posttrade.gateway_port import PortRoute

@@ -6,12 +6,12 @@ from collections.abc import Generator, Mapping
 from functools import partial
 from typing import Any
 
-from replicated_exchange.cluster.access import OPERATOR
+from replicated_exchange.cluster.members.access import OPERATOR
 from replicated_exchange.exchange.config import settings
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.config.instrument_names import names_in
 from replicated_exchange.exchange.config.process_table import Process
-from replicated_exchange.exchange.nodes import Nodes
+from replicated_exchange.exchange.connections.nodes import Nodes
 from replicated_exchange.exchange.records.alert_reader import AlertReader
 from replicated_exchange.exchange.records.all_stores import merged_answer, naming, seen_by
 from replicated_exchange.exchange.records.store_reader import (

@@ -16,7 +16,7 @@ from replicated_exchange.cluster.storage.database import open_to_read, stored_po
 from replicated_exchange.cluster.tools.admin import NoQuorum, Unreachable
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.config.process_table import Process
-from replicated_exchange.exchange.nodes import Nodes
+from replicated_exchange.exchange.connections.nodes import Nodes
 
 _PATIENCE_S: Final = 5.0
 

@@ -7,7 +7,7 @@ from collections.abc import Callable
 from replicated_exchange.cluster.client import ClusterClient
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.config.process_table import Process
-from replicated_exchange.exchange.nodes import Nodes
+from replicated_exchange.exchange.connections.nodes import Nodes
 
 
 def connectors(config: Config, process: Process) -> dict[int, Callable[..., ClusterClient]]:

@@ -10,9 +10,9 @@ from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, NamedTuple
 
-from replicated_exchange.cluster.access import Names, names_in
 from replicated_exchange.cluster.errors import ClientRefused, NoQuorum, Unreachable
 from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.members.access import Names, names_in
 from replicated_exchange.cluster.reader import EventReader, Position
 from replicated_exchange.cluster.retention.client import NodeFailure
 from replicated_exchange.cluster.server.http_library import web
@@ -20,7 +20,7 @@ from replicated_exchange.cluster.server.tls import client_name, server_context
 from replicated_exchange.exchange.config import settings
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.config.process_table import POST_TRADE, WEB, Process
-from replicated_exchange.exchange.nodes import Nodes
+from replicated_exchange.exchange.connections.nodes import Nodes
 from replicated_exchange.exchange.records import archive_location
 from replicated_exchange.exchange.records.store_location import (
     alerts_path,

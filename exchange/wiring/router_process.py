@@ -15,7 +15,7 @@ from replicated_exchange.exchange.config import settings
 from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.config.process_table import Process
-from replicated_exchange.exchange.nodes import Nodes
+from replicated_exchange.exchange.connections.nodes import Nodes
 from replicated_exchange.gateway.router.settings import RouterSettings, VenueSettings
 
 

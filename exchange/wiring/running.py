@@ -21,17 +21,18 @@ from typing import Any
 import uvloop
 
 from replicated_exchange import native
-from replicated_exchange.cluster import process_metrics
 from replicated_exchange.cluster.client import ClientRefused
 from replicated_exchange.cluster.errors import EntryFailed, NodeRemoved, Superseded
 from replicated_exchange.cluster.machine import priority, system, versions
 from replicated_exchange.cluster.machine.folders import working_in
 from replicated_exchange.cluster.machine.garbage import CONSUMERS_YOUNG_OBJECTS, keep_buffers
+from replicated_exchange.cluster.monitoring import process_metrics
 from replicated_exchange.cluster.server.small_files import write_file
 from replicated_exchange.cluster.storage.segment import JournalError
 from replicated_exchange.cluster.tools.admin import Unreachable
-from replicated_exchange.exchange import VERSION, log, processes, tuning
-from replicated_exchange.exchange.active_rules import OldProgram, RulesCheck
+from replicated_exchange.exchange import VERSION
+from replicated_exchange.exchange.checks.active_rules import OldProgram, RulesCheck
+from replicated_exchange.exchange.checks.machine_clock import guarding_process
 from replicated_exchange.exchange.config import settings
 from replicated_exchange.exchange.config.differences import DIFFERS, differences, zone_warning
 from replicated_exchange.exchange.config.errors import ConfigError
@@ -52,14 +53,14 @@ from replicated_exchange.exchange.config.process_table import (
 )
 from replicated_exchange.exchange.config.sites import check_here
 from replicated_exchange.exchange.config.warnings import exchange_warnings
-from replicated_exchange.exchange.data_at_rest import check_start
-from replicated_exchange.exchange.failed_nodes import noting_failure
-from replicated_exchange.exchange.loading import loading
-from replicated_exchange.exchange.machine_clock import guarding_process
-from replicated_exchange.exchange.node_queries import configuration
-from replicated_exchange.exchange.nodes import Nodes
-from replicated_exchange.exchange.partition_remedies import with_partition
-from replicated_exchange.exchange.volumes import note_settings
+from replicated_exchange.exchange.connections.node_queries import configuration
+from replicated_exchange.exchange.connections.nodes import Nodes
+from replicated_exchange.exchange.folders.data_at_rest import check_start
+from replicated_exchange.exchange.machine import log, processes, tuning
+from replicated_exchange.exchange.machine.loading import loading
+from replicated_exchange.exchange.machine.volumes import note_settings
+from replicated_exchange.exchange.status.failed_nodes import noting_failure
+from replicated_exchange.exchange.terminal.partition_remedies import with_partition
 from replicated_exchange.exchange.wiring.races import first_of
 from replicated_exchange.exchange.wiring.services import Factory
 from replicated_exchange.oms.state.replicated_configuration import named_accounts, outline
@@ -102,7 +103,9 @@ def run_process(config: Config, process: Process, supervised_by: int | None) -> 
     processes.check_not_nested(config)
     expiries_s: dict[str, float] = {}
     if config.tls.authority or settings.listener_tls(config, process.kind):
-        from replicated_exchange.exchange.certificates import certificates_of  # slow to import
+        from replicated_exchange.exchange.folders.certificates import (
+            certificates_of,  # slow to import
+        )
 
         for found in certificates_of(config, process.name):
             expiries_s[found.path.name] = found.not_after.timestamp()

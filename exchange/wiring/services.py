@@ -19,13 +19,13 @@ from replicated_exchange.exchange.config.exposure import Unsafe, check_exposure
 from replicated_exchange.exchange.config.file import FILE_NAME, Config, with_learned
 from replicated_exchange.exchange.config.process_table import DROP_COPY, FIX, OUCH, WEB, Process
 from replicated_exchange.exchange.config.simulated_traders import users_at
-from replicated_exchange.exchange.exchange_ids import (
+from replicated_exchange.exchange.connections.nodes import Nodes
+from replicated_exchange.exchange.folders.exchange_ids import (
     configured_exchange,
     exchange_of_gateway,
     local_log,
     note_exchange_once,
 )
-from replicated_exchange.exchange.nodes import Nodes
 
 _Settings = TypeVar("_Settings")
 
@@ -49,10 +49,10 @@ Factory: TypeAlias = Callable[[], Service]
 def node(config: Config, process: Process) -> Factory:
     """Raft, matching and the feed."""
     from replicated_exchange.cluster.node.node import Node
-    from replicated_exchange.cluster.traces import NodeTrace
+    from replicated_exchange.cluster.replication.traces import NodeTrace
+    from replicated_exchange.exchange.checks.stored_configuration import check_feed_session
     from replicated_exchange.exchange.service.availability import OrdersAreAnswered
     from replicated_exchange.exchange.service.replicated import ExchangeService
-    from replicated_exchange.exchange.stored_configuration import check_feed_session
     from replicated_exchange.exchange.tracing.requests import describe
     from replicated_exchange.marketdata.publisher import SINK_NAME, ItchPublisher
     from replicated_exchange.oms.queries.public_facts import hours

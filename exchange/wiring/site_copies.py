@@ -1,8 +1,9 @@
 """The post-trade processes of all sites, and their spares, exchange the files that the log cannot
 give again.
 
-They use notes at the nodes (cluster/notes.py), so they need no address of each other, and no secret
-reaches the log. The label of a note tells `exchange site promote --planned` what has followed.
+They use notes at the nodes (cluster/client_port/notes.py), so they need no address of each other,
+and no secret reaches the log. The label of a note tells `exchange site promote --planned` what has
+followed.
 
 Notifications: the process that has served last offers a copy of its recent changes. The others
 merge it, and acknowledge that in their labels. One that still has changes of its own afterwards
@@ -10,7 +11,7 @@ offers them too. A file is merged only while its service is stopped, so these re
 
 Short codes: each process offers its register all the time, and merges those of the others.
 
-Each also notes the digests of its configuration (exchange/site_files.py).
+Each also notes the digests of its configuration (exchange/checks/site_files.py).
 """
 
 from __future__ import annotations
@@ -23,15 +24,15 @@ from functools import partial
 from typing import Final, NamedTuple
 
 from replicated_exchange.cluster.client_port.note_board import DIGESTS
+from replicated_exchange.cluster.client_port.notes import Found, Notes, pack_note
 from replicated_exchange.cluster.errors import ClientRefused, NoQuorum, Unreachable
 from replicated_exchange.cluster.machine import system
-from replicated_exchange.cluster.notes import Found, Notes, pack_note
 from replicated_exchange.cluster.sites.link import Links
 from replicated_exchange.cluster.sites.messages import Facts, Look
+from replicated_exchange.exchange.checks.site_files import FileNote
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.config.process_table import POST_TRADE, Process
-from replicated_exchange.exchange.nodes import Nodes
-from replicated_exchange.exchange.site_files import FileNote
+from replicated_exchange.exchange.connections.nodes import Nodes
 from replicated_exchange.exchange.wiring.notes import notes_of
 from replicated_exchange.posttrade.consumer import Unavailable
 from replicated_exchange.posttrade.exports import short_codes

@@ -185,7 +185,8 @@ async def give(
 
 async def _last_event(nodes: admin.Addresses, tls: admin.Tls) -> int:
     """0 without a leader. The command itself waits for one until the partition will take the gap
-    for an outage (cluster/outages.py), so it either arrives or is read before any match."""
+    for an outage (cluster/replication/outages.py), so it either arrives or is read before any
+    match."""
     try:
         return int(
             (await catalog.STATUS.ask(partial(admin.ask_leader, nodes, tls=tls)))["event_seq"]

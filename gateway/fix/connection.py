@@ -8,10 +8,10 @@ from collections.abc import Callable
 from typing import Protocol
 
 from replicated_exchange import native
-from replicated_exchange.cluster.access import Names
+from replicated_exchange.cluster.members.access import Names
+from replicated_exchange.cluster.network.tcp import TcpConnection
 from replicated_exchange.cluster.server.failures import reports_disk_errors
 from replicated_exchange.cluster.server.tls import names_of
-from replicated_exchange.cluster.tcp import TcpConnection
 from replicated_exchange.gateway.fix.inbox import Inbox
 from replicated_exchange.gateway.fix.session_layer.session import FixSession, Traffic
 from replicated_exchange.protocols.fix import FixDecoder

@@ -5,8 +5,8 @@ follows all earlier messages. The proof is kept as the number of an event, which
 every store of the session. So it is also valid at the other site, and after a restore.
 
 The file `receipts` holds these numbers, as the line "FIXRECEIPTS VERSION CRC32C" and JSON. The
-gateway leaves the same content at the nodes (cluster/notes.py). A number that is lost or late only
-makes the gateway repeat more reports after a reset that it demands (redelivery.py).
+gateway leaves the same content at the nodes (cluster/client_port/notes.py). A number that is lost
+or late only makes the gateway repeat more reports after a reset that it demands (redelivery.py).
 """
 
 from __future__ import annotations

@@ -11,9 +11,9 @@ from functools import partial
 from typing import Final, final
 
 from replicated_exchange.cluster.client import ClusterClient
+from replicated_exchange.cluster.client_port.notes import Notes, pack_note
 from replicated_exchange.cluster.codec import FROM_OLDEST_EVENT
 from replicated_exchange.cluster.machine import system
-from replicated_exchange.cluster.notes import Notes, pack_note
 from replicated_exchange.cluster.server.failures import report_failure
 from replicated_exchange.gateway.control import ENABLE_FAULTS, Refused, Switch
 from replicated_exchange.gateway.currency import Currency

@@ -23,7 +23,7 @@ from typing import Annotated, Any, Final
 import msgspec
 from msgspec import Meta
 
-from replicated_exchange.cluster.long_stops import kept_from_ns
+from replicated_exchange.cluster.clocks.long_stops import kept_from_ns
 from replicated_exchange.cluster.machine import disk_steps, system, write_behind
 from replicated_exchange.cluster.machine.folders import make_folder
 from replicated_exchange.cluster.server.small_files import write_file

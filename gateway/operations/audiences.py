@@ -10,7 +10,7 @@ from collections.abc import Iterable, Iterator
 from typing import TYPE_CHECKING
 
 from replicated_exchange.cluster.codec import GRANT, MEMBERS
-from replicated_exchange.cluster.replica import Action
+from replicated_exchange.cluster.replication.replica import Action
 from replicated_exchange.oms.audience import Audience
 from replicated_exchange.oms.commands import CommandKind
 from replicated_exchange.oms.operators.records import Record

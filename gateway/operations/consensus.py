@@ -7,7 +7,12 @@ from collections.abc import Collection
 from datetime import UTC, datetime
 from typing import Any, Final
 
-from replicated_exchange.cluster.elections import ELECTIONS_QUERY, Entry, entries_in, merged
+from replicated_exchange.cluster.monitoring.elections import (
+    ELECTIONS_QUERY,
+    Entry,
+    entries_in,
+    merged,
+)
 from replicated_exchange.gateway.web.page.status import Questions
 
 _TIMEOUT_S: Final = 0.5

@@ -5,9 +5,9 @@ from __future__ import annotations
 from typing import Any
 
 from replicated_exchange.cluster.codec import GRANT, MEMBERS
-from replicated_exchange.cluster.confirmed_losses import confirmation_in
-from replicated_exchange.cluster.membership import change_text
-from replicated_exchange.cluster.replica import Action
+from replicated_exchange.cluster.members.membership import change_text
+from replicated_exchange.cluster.replication.confirmed_losses import confirmation_in
+from replicated_exchange.cluster.replication.replica import Action
 from replicated_exchange.gateway.operations.summaries import summary
 from replicated_exchange.oms.commands import CommandKind
 from replicated_exchange.oms.operators.confirmations import CONFIRMING

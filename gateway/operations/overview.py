@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Any, Final
 import msgspec
 
 from replicated_exchange.cluster.machine import system
-from replicated_exchange.cluster.replica import Action
+from replicated_exchange.cluster.replication.replica import Action
 from replicated_exchange.cluster.server.http_library import aiohttp, tcp_connector
 from replicated_exchange.cluster.server.probe import is_listening
 from replicated_exchange.cluster.settings import Address

@@ -11,11 +11,11 @@ from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
+from replicated_exchange.cluster.clocks.ticks import until_tick_s
 from replicated_exchange.cluster.errors import ClientRefused, NoQuorum, Unreachable
 from replicated_exchange.cluster.gaps import distance
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.reader import Position
-from replicated_exchange.cluster.ticks import until_tick_s
 from replicated_exchange.gateway.operations.health import leader_of
 from replicated_exchange.gateway.operations.history import SAMPLE_S, History, Mark, Measurement
 from replicated_exchange.gateway.records.log_search import Readers

@@ -16,10 +16,10 @@ from typing import Annotated, Any, Final, Literal
 
 from msgspec import Meta, Struct
 
-from replicated_exchange.cluster import process_metrics
 from replicated_exchange.cluster.client import ClientRefused, ClusterClient, ConnectionState
 from replicated_exchange.cluster.codec import Refusal
 from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.monitoring import process_metrics
 from replicated_exchange.cluster.reader import EventReader
 from replicated_exchange.cluster.server.admission.password_checks import (
     CheckThreads,

@@ -9,14 +9,14 @@ from enum import StrEnum
 from typing import Annotated, Protocol
 
 from replicated_exchange import native
-from replicated_exchange.cluster.access import Names
 from replicated_exchange.cluster.client import COMMANDS_PER_FRAME
 from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.members.access import Names
+from replicated_exchange.cluster.network.tcp import TcpConnection
 from replicated_exchange.cluster.server import bugs
 from replicated_exchange.cluster.server.failures import reports_disk_errors
 from replicated_exchange.cluster.server.limited_log import LimitedLog
 from replicated_exchange.cluster.server.tls import names_of
-from replicated_exchange.cluster.tcp import TcpConnection
 from replicated_exchange.gateway.order_entry import INTERNAL_ERROR
 from replicated_exchange.gateway.ouch.settings import OuchGatewaySettings
 from replicated_exchange.gateway.ouch.stream import MessageStream

@@ -10,7 +10,7 @@ from typing import Annotated, Any, Final
 from replicated_exchange.cluster.client import ClusterClient, ConnectionState, EventBatch
 from replicated_exchange.cluster.errors import ClientRefused
 from replicated_exchange.cluster.machine import system
-from replicated_exchange.cluster.waits import wait_at_most
+from replicated_exchange.cluster.machine.waits import wait_at_most
 from replicated_exchange.oms.commands import Command, CommandKind, TakeMessages
 from replicated_exchange.oms.events import OF_THE_RELAY
 from replicated_exchange.oms.queries import catalog

@@ -18,9 +18,9 @@ from typing import Any, Final, TypeVar
 
 import msgspec
 
+from replicated_exchange.cluster.clocks.long_stops import kept_from_ns
 from replicated_exchange.cluster.codec import Position
 from replicated_exchange.cluster.gaps import Gap, Gaps
-from replicated_exchange.cluster.long_stops import kept_from_ns
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.server import bugs
 from replicated_exchange.cluster.storage.database import (

@@ -17,6 +17,7 @@ from urllib.parse import quote
 import msgspec
 
 from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.machine.waits import wait_at_most
 from replicated_exchange.cluster.server import bugs
 from replicated_exchange.cluster.server.failures import report_failure
 from replicated_exchange.cluster.server.http_library import aiohttp, tcp_connector
@@ -24,7 +25,6 @@ from replicated_exchange.cluster.server.lasting import LastingWarning
 from replicated_exchange.cluster.server.limited_log import LimitedLog
 from replicated_exchange.cluster.server.websockets import INTERVAL_MS
 from replicated_exchange.cluster.settings import Address
-from replicated_exchange.cluster.waits import wait_at_most
 from replicated_exchange.gateway.http.errors import ApiError, Code
 from replicated_exchange.gateway.web.market_data_choice import NO_ANSWER, ProcessChoice
 

@@ -13,7 +13,7 @@ from statistics import median
 from typing import Final
 
 from replicated_exchange.cluster.machine.build import run_module
-from replicated_exchange.exchange.output import say
+from replicated_exchange.exchange.terminal.output import say
 from replicated_exchange.harness.bench.figures import Facts, host_facts, problems_of
 from replicated_exchange.harness.bench.machine_use import REPEATS_MAX, is_disturbed
 

@@ -18,16 +18,16 @@ from statistics import median
 from typing import Any, Final
 
 from replicated_exchange.cluster.codec import pack_commands
-from replicated_exchange.cluster.replica import Replica
+from replicated_exchange.cluster.replication.replica import Replica
 from replicated_exchange.cluster.snapshots.store import SnapshotStore
 from replicated_exchange.cluster.storage.disk import RealDisk
 from replicated_exchange.cluster.tools.admin import take_snapshot
 from replicated_exchange.exchange.config.process_table import Process
 from replicated_exchange.exchange.config.settings import has_https
-from replicated_exchange.exchange.http_client import get_json, is_ready
-from replicated_exchange.exchange.output import say
-from replicated_exchange.exchange.processes import cpu_seconds, has_started, resident_bytes
+from replicated_exchange.exchange.connections.http_client import get_json, is_ready
+from replicated_exchange.exchange.machine.processes import cpu_seconds, has_started, resident_bytes
 from replicated_exchange.exchange.service.replicated import ExchangeService
+from replicated_exchange.exchange.terminal.output import say
 from replicated_exchange.harness.bench.child import in_new_process
 from replicated_exchange.harness.bench.figures import Facts, host_facts
 from replicated_exchange.harness.bench.many_customers import account_of, sign_up, write_customers

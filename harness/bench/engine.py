@@ -18,8 +18,8 @@ from statistics import median
 from typing import Any, Final, TypeVar
 
 from replicated_exchange.cluster.codec import pack, pack_commands, unpack, unpack_commands
-from replicated_exchange.exchange.output import say
-from replicated_exchange.exchange.processes import resident_bytes
+from replicated_exchange.exchange.machine.processes import resident_bytes
+from replicated_exchange.exchange.terminal.output import say
 from replicated_exchange.harness.bench.book_flow import (
     MIDDLE_TICKS,
     TICK,

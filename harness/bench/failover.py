@@ -17,8 +17,8 @@ from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.settings import Address
 from replicated_exchange.exchange.config import file as configuration
 from replicated_exchange.exchange.config.process_table import FIX
-from replicated_exchange.exchange.output import say
-from replicated_exchange.exchange.processes import find_process
+from replicated_exchange.exchange.machine.processes import find_process
+from replicated_exchange.exchange.terminal.output import say
 from replicated_exchange.harness.bench.figures import NS_PER_MS, Facts, host_facts, percentiles
 from replicated_exchange.harness.bench.rig import temporary_folder, with_durability
 from replicated_exchange.harness.bench.usage import python_share

@@ -15,7 +15,7 @@ from multiprocessing.connection import Connection
 from typing import Any, Final, NamedTuple
 
 from replicated_exchange.exchange.config.settings import line_settings
-from replicated_exchange.exchange.output import say
+from replicated_exchange.exchange.terminal.output import say
 from replicated_exchange.harness.bench.child import child
 from replicated_exchange.harness.bench.figures import NS_PER_S, NS_PER_US, Facts, percentiles
 from replicated_exchange.harness.bench.load import Market, Setup, set_up

@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Final, cast
 
 from replicated_exchange.clients.fix_client import FixClient, new_order_single, order_cancel_request
-from replicated_exchange.exchange.http_client import get_json
+from replicated_exchange.exchange.connections.http_client import get_json
 from replicated_exchange.harness.deadlines import scaled
 from replicated_exchange.harness.local import WITH_ITCH, LocalExchange, local_exchange, wait_for
 from replicated_exchange.protocols import soupbintcp

@@ -10,7 +10,7 @@ from replicated_exchange.exchange.config.process_table import (
     MARKET_DATA,
     POST_TRADE,
 )
-from replicated_exchange.exchange.http_client import CONNECT_ERRORS, get_json, get_text
+from replicated_exchange.exchange.connections.http_client import CONNECT_ERRORS, get_json, get_text
 from replicated_exchange.harness.bench.figures import Facts
 from replicated_exchange.harness.bench.rig import ask_node
 from replicated_exchange.harness.bench.stages import metric_total

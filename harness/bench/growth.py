@@ -21,9 +21,9 @@ from replicated_exchange.clients.ouch_client import OuchClient
 from replicated_exchange.cluster.tools import admin
 from replicated_exchange.exchange.config.process_table import NODE, Process
 from replicated_exchange.exchange.config.settings import node_addresses
-from replicated_exchange.exchange.http_client import get_json, get_text, is_ready
-from replicated_exchange.exchange.output import say
-from replicated_exchange.exchange.processes import cpu_seconds, has_started, resident_bytes
+from replicated_exchange.exchange.connections.http_client import get_json, get_text, is_ready
+from replicated_exchange.exchange.machine.processes import cpu_seconds, has_started, resident_bytes
+from replicated_exchange.exchange.terminal.output import say
 from replicated_exchange.harness.bench.figures import Facts, host_facts
 from replicated_exchange.harness.bench.rig import feed_facts, hashes_equal, temporary_exchange
 from replicated_exchange.harness.deadlines import scaled

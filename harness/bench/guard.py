@@ -12,7 +12,7 @@ from itertools import islice
 from pathlib import Path
 from typing import Any, Final
 
-from replicated_exchange.exchange.output import say
+from replicated_exchange.exchange.terminal.output import say
 from replicated_exchange.harness.bench import counters, dirty_pages
 from replicated_exchange.harness.bench.disk_guard import DISK_BOUNDS, count_writes
 from replicated_exchange.harness.bench.figures import Facts

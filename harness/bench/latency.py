@@ -6,7 +6,7 @@ import asyncio
 import time
 from typing import Any
 
-from replicated_exchange.exchange.output import say
+from replicated_exchange.exchange.terminal.output import say
 from replicated_exchange.harness.bench.figures import NS_PER_US, Facts, percentiles
 from replicated_exchange.harness.bench.floor import measure_floor_ns, measure_group_ns
 from replicated_exchange.harness.bench.load import Market, Setup, set_up

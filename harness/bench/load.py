@@ -16,7 +16,7 @@ from replicated_exchange.clients.fix_client import FixClientError
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.config.keys import toml_text
 from replicated_exchange.exchange.config.members import DEFAULT_SYMBOLS
-from replicated_exchange.exchange.new_folder import WITH_ARCHIVE
+from replicated_exchange.exchange.folders.new_folder import WITH_ARCHIVE
 from replicated_exchange.harness.bench.audit import Audit
 from replicated_exchange.harness.bench.driver import Driver
 from replicated_exchange.harness.bench.drop_copy import LAST_REPORT, READER, DropCopy

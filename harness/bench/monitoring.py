@@ -13,8 +13,8 @@ from typing import Final, NamedTuple
 
 from replicated_exchange.cluster.node.http import CONDITION_S
 from replicated_exchange.cluster.settings import Address
-from replicated_exchange.exchange.http_client import get_json, get_text
-from replicated_exchange.exchange.output import say
+from replicated_exchange.exchange.connections.http_client import get_json, get_text
+from replicated_exchange.exchange.terminal.output import say
 from replicated_exchange.harness.bench.figures import Facts, host_facts
 from replicated_exchange.harness.bench.rig import temporary_exchange
 from replicated_exchange.harness.deadlines import scaled

@@ -14,7 +14,7 @@ from replicated_exchange.clients.fix_client import FixClient
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.settings import Address
 from replicated_exchange.exchange.config.file import Config
-from replicated_exchange.exchange.output import say
+from replicated_exchange.exchange.terminal.output import say
 from replicated_exchange.harness.bench.figures import NS_PER_US, Facts, percentiles
 from replicated_exchange.harness.bench.flow import BUY, SELL
 from replicated_exchange.harness.bench.load import toml_table

@@ -19,8 +19,8 @@ from typing import Final
 
 from replicated_exchange.exchange.config import file as configuration
 from replicated_exchange.exchange.config.file import Config
-from replicated_exchange.exchange.output import say
-from replicated_exchange.exchange.processes import cpu_seconds
+from replicated_exchange.exchange.machine.processes import cpu_seconds
+from replicated_exchange.exchange.terminal.output import say
 from replicated_exchange.harness.bench.child import child
 from replicated_exchange.harness.bench.figures import NS_PER_S, Facts, host_facts
 from replicated_exchange.harness.bench.fix_load import FIX_REQUESTS_MAX

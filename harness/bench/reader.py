@@ -19,8 +19,8 @@ from replicated_exchange.cluster.reader import EventReader
 from replicated_exchange.exchange.config import file as configuration
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.config.settings import node_addresses
-from replicated_exchange.exchange.output import say
-from replicated_exchange.exchange.processes import cpu_seconds
+from replicated_exchange.exchange.machine.processes import cpu_seconds
+from replicated_exchange.exchange.terminal.output import say
 from replicated_exchange.harness.bench.figures import NS_PER_US, Facts, host_facts, percentiles
 from replicated_exchange.harness.bench.history import OrderFlow
 from replicated_exchange.harness.bench.recovery import OneByOne

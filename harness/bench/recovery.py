@@ -15,15 +15,15 @@ from typing import Final, NamedTuple
 
 from replicated_exchange.cluster.client import ClusterClient, EventBatch
 from replicated_exchange.cluster.node.http import CONDITION_S
-from replicated_exchange.cluster.replica import Replica
+from replicated_exchange.cluster.replication.replica import Replica
 from replicated_exchange.cluster.snapshots.store import SnapshotStore
 from replicated_exchange.cluster.storage.disk import RealDisk
 from replicated_exchange.cluster.tools.admin import take_snapshot
 from replicated_exchange.exchange.config.members import DEFAULT_SYMBOLS
 from replicated_exchange.exchange.config.settings import client_tls, node_addresses
-from replicated_exchange.exchange.output import say
-from replicated_exchange.exchange.processes import has_started, resident_bytes
+from replicated_exchange.exchange.machine.processes import has_started, resident_bytes
 from replicated_exchange.exchange.service.replicated import ExchangeService
+from replicated_exchange.exchange.terminal.output import say
 from replicated_exchange.harness.bench.child import in_new_process
 from replicated_exchange.harness.bench.figures import (
     NS_PER_MS,

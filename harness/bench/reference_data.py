@@ -18,7 +18,7 @@ from typing import Final
 from replicated_exchange.clients.fix_client import FixClient, new_order_single
 from replicated_exchange.cluster.machine.build import run_module
 from replicated_exchange.exchange.config.file import Config
-from replicated_exchange.exchange.output import say
+from replicated_exchange.exchange.terminal.output import say
 from replicated_exchange.harness.bench.figures import Facts, host_facts
 from replicated_exchange.harness.bench.rig import temporary_exchange, with_durability
 from replicated_exchange.harness.bench.usage import python_share

@@ -11,7 +11,7 @@ from typing import Any
 from replicated_exchange.cluster.tools.admin import query
 from replicated_exchange.exchange.config.keys import toml_text
 from replicated_exchange.exchange.config.settings import client_tls, node_addresses
-from replicated_exchange.exchange.http_client import get_json
+from replicated_exchange.exchange.connections.http_client import get_json
 from replicated_exchange.harness.bench.figures import Facts
 from replicated_exchange.harness.deadlines import scaled
 from replicated_exchange.harness.local import (

@@ -24,9 +24,9 @@ from replicated_exchange.clients.fix_client import (
     order_cancel_replace_request,
     order_cancel_request,
 )
-from replicated_exchange.exchange.http_client import leader_of
-from replicated_exchange.exchange.output import say
-from replicated_exchange.exchange.processes import resident_bytes
+from replicated_exchange.exchange.connections.http_client import leader_of
+from replicated_exchange.exchange.machine.processes import resident_bytes
+from replicated_exchange.exchange.terminal.output import say
 from replicated_exchange.harness.bench.figures import NS_PER_US, Facts, host_facts, percentiles
 from replicated_exchange.harness.bench.fix_load import FixScanner
 from replicated_exchange.harness.bench.flow import QUANTITY, priced

@@ -10,7 +10,7 @@ import asyncio
 from typing import Final, NamedTuple
 
 from replicated_exchange.cluster.node.http import CONDITION_S
-from replicated_exchange.exchange.http_client import get_text
+from replicated_exchange.exchange.connections.http_client import get_text
 from replicated_exchange.harness.bench.figures import Facts
 from replicated_exchange.harness.deadlines import scaled
 from replicated_exchange.harness.local import LocalExchange

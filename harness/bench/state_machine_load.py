@@ -23,7 +23,7 @@ from replicated_exchange.clients.fix_client import BEGIN_STRING, TARGET_COMP_ID
 from replicated_exchange.cluster.codec import pack_commands, unpack_commands
 from replicated_exchange.exchange.config import file as configuration
 from replicated_exchange.exchange.config.settings import node_settings
-from replicated_exchange.exchange.new_folder import write_exchange_folder
+from replicated_exchange.exchange.folders.new_folder import write_exchange_folder
 from replicated_exchange.exchange.service.replicated import ExchangeService
 from replicated_exchange.gateway.fix.application import requests as fix_requests
 from replicated_exchange.gateway.fix.application.dialects import DIALECTS

@@ -12,10 +12,10 @@ from replicated_exchange.cluster.reader import EventReader
 from replicated_exchange.exchange.config.keys import toml_text
 from replicated_exchange.exchange.config.process_table import POST_TRADE
 from replicated_exchange.exchange.config.settings import node_addresses
-from replicated_exchange.exchange.output import say
-from replicated_exchange.exchange.processes import cpu_seconds, resident_bytes
+from replicated_exchange.exchange.machine.processes import cpu_seconds, resident_bytes
 from replicated_exchange.exchange.records.posttrade_status import post_trade_status
 from replicated_exchange.exchange.records.store_location import store_location
+from replicated_exchange.exchange.terminal.output import say
 from replicated_exchange.harness.bench.figures import Facts, host_facts
 from replicated_exchange.harness.bench.reader import fill
 from replicated_exchange.harness.bench.rig import temporary_folder, with_durability

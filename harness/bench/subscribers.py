@@ -13,8 +13,8 @@ from prometheus_client.parser import text_string_to_metric_families
 
 from replicated_exchange.cluster.settings import Address
 from replicated_exchange.exchange.config.process_table import FIX_MARKET_DATA
-from replicated_exchange.exchange.http_client import get_json, get_text
-from replicated_exchange.exchange.output import say
+from replicated_exchange.exchange.connections.http_client import get_json, get_text
+from replicated_exchange.exchange.terminal.output import say
 from replicated_exchange.harness.bench.child import child
 from replicated_exchange.harness.bench.figures import NS_PER_S, Facts
 from replicated_exchange.harness.bench.load import Market, Setup, set_up

@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from replicated_exchange.exchange import VERSION
-from replicated_exchange.exchange.output import say
+from replicated_exchange.exchange.terminal.output import say
 from replicated_exchange.harness.bench.calibration import calibrate
 from replicated_exchange.harness.bench.engine import run_engine
 from replicated_exchange.harness.bench.failover import run_failover

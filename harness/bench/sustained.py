@@ -12,7 +12,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
-from replicated_exchange.exchange.output import say
+from replicated_exchange.exchange.terminal.output import say
 from replicated_exchange.harness.bench.figures import Facts, host_facts, problems_of
 from replicated_exchange.harness.bench.machine_use import REPEATS_MAX, is_disturbed
 from replicated_exchange.harness.bench.throughput import Load, run_throughput

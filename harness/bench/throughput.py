@@ -11,8 +11,8 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Final, NamedTuple
 
-from replicated_exchange.exchange.output import say
-from replicated_exchange.exchange.processes import cpu_seconds, resident_bytes
+from replicated_exchange.exchange.machine.processes import cpu_seconds, resident_bytes
+from replicated_exchange.exchange.terminal.output import say
 from replicated_exchange.harness.bench.chores import back_up, take_snapshots
 from replicated_exchange.harness.bench.figures import (
     NS_PER_S,

@@ -11,7 +11,7 @@ from typing import Any, Final, NamedTuple
 from replicated_exchange.cluster.tools import admin
 from replicated_exchange.exchange.config.process_table import POST_TRADE
 from replicated_exchange.exchange.config.settings import client_tls, node_addresses
-from replicated_exchange.exchange.processes import cpu_seconds
+from replicated_exchange.exchange.machine.processes import cpu_seconds
 from replicated_exchange.harness.bench.rig import per_process
 from replicated_exchange.harness.deadlines import scaled
 from replicated_exchange.harness.local import LocalExchange, LocalExchangeError

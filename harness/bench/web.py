@@ -17,8 +17,8 @@ from typing import Any, Final, NamedTuple, cast
 
 from replicated_exchange.cluster.server.http_library import aiohttp, tcp_connector
 from replicated_exchange.cluster.settings import Address
-from replicated_exchange.exchange.output import say
-from replicated_exchange.exchange.processes import resident_bytes
+from replicated_exchange.exchange.machine.processes import resident_bytes
+from replicated_exchange.exchange.terminal.output import say
 from replicated_exchange.gateway.http.amounts import parse_time
 from replicated_exchange.gateway.http.api_keys import NewKey
 from replicated_exchange.gateway.http.authentication import KEY_HEADER, SECRET_HEADER

@@ -16,7 +16,6 @@ import click
 import uvloop
 
 from replicated_exchange.cluster.settings import Durability
-from replicated_exchange.exchange import streams
 from replicated_exchange.exchange.commands.options import (
     EXIT_OK,
     EXIT_PROBLEM,
@@ -27,7 +26,8 @@ from replicated_exchange.exchange.commands.options import (
     verb,
 )
 from replicated_exchange.exchange.commands.parameters import Command
-from replicated_exchange.exchange.output import print_json, print_table, say
+from replicated_exchange.exchange.terminal import streams
+from replicated_exchange.exchange.terminal.output import print_json, print_table, say
 from replicated_exchange.harness.deadlines import scaled
 from replicated_exchange.oms.version import RULES_VERSION, SHARED_RULES_VERSION
 

@@ -14,7 +14,7 @@ from replicated_exchange.exchange.commands.options import (
     json_option,
     verb,
 )
-from replicated_exchange.exchange.output import print_json
+from replicated_exchange.exchange.terminal.output import print_json
 
 
 def register(cli: click.Group) -> None:

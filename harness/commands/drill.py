@@ -25,7 +25,14 @@ from replicated_exchange.exchange.commands.options import (
     yes_option,
 )
 from replicated_exchange.exchange.config.file import Config
-from replicated_exchange.exchange.output import Table, joined, report, say, tell, wants_json
+from replicated_exchange.exchange.terminal.output import (
+    Table,
+    joined,
+    report,
+    say,
+    tell,
+    wants_json,
+)
 
 if TYPE_CHECKING:
     from replicated_exchange.harness.drill.control import Control, HostControl
@@ -151,7 +158,7 @@ def _can_write(path: Path) -> bool:
 
 def _check_faults(config: Config, faults: Sequence[str], host: HostControl | None) -> None:
     """Raise ExitWith unless this process can cause the faults, and the cluster can survive them."""
-    from replicated_exchange.exchange.processes import running_pid
+    from replicated_exchange.exchange.machine.processes import running_pid
     from replicated_exchange.exchange.supervision.lifecycle import supervisor_pid
 
     if len(config.voter_ids) < 3 and set(faults) != {"gateway"}:

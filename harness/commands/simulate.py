@@ -8,7 +8,7 @@ from typing import Any, Final
 import click
 
 from replicated_exchange.exchange.commands.options import EXIT_OK, EXIT_PROBLEM, json_option, verb
-from replicated_exchange.exchange.output import print_json, print_table, say
+from replicated_exchange.exchange.terminal.output import print_json, print_table, say
 
 _EXCHANGE_JOBS_MAX: Final = 6
 """A machine has ports for about 28 exchanges with three partitions, and a job may reserve four."""

@@ -10,13 +10,13 @@ from collections.abc import Collection, Mapping
 from contextlib import closing
 from typing import Final, Protocol
 
+from replicated_exchange.cluster.network.transport import IGNORE_S_MAX
 from replicated_exchange.cluster.tools import admin
-from replicated_exchange.cluster.transport import IGNORE_S_MAX
-from replicated_exchange.exchange import streams
 from replicated_exchange.exchange.config.file import Config
-from replicated_exchange.exchange.nodes import Nodes
-from replicated_exchange.exchange.processes import running_pid
+from replicated_exchange.exchange.connections.nodes import Nodes
+from replicated_exchange.exchange.machine.processes import running_pid
 from replicated_exchange.exchange.roll.control import SupervisorLink
+from replicated_exchange.exchange.terminal import streams
 from replicated_exchange.gateway.control import Refused
 from replicated_exchange.harness.local import LocalExchangeError, wait_for
 

@@ -9,7 +9,7 @@ from replicated_exchange.clients.fix_client import FixClient
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.settings import Address
 from replicated_exchange.exchange.config.file import Config
-from replicated_exchange.exchange.nodes import Nodes
+from replicated_exchange.exchange.connections.nodes import Nodes
 from replicated_exchange.gateway.records.open_orders import open_orders
 from replicated_exchange.gateway.records.rows import Members, Row
 from replicated_exchange.harness.trading.ledger import Ledger

@@ -9,10 +9,10 @@ from typing import Final, NamedTuple
 
 from replicated_exchange.clients.tasks import cancel
 from replicated_exchange.cluster.machine import system
-from replicated_exchange.cluster.resolver import Resolver
+from replicated_exchange.cluster.network.resolver import Resolver
 from replicated_exchange.cluster.settings import Address
 from replicated_exchange.exchange.config.file import Config
-from replicated_exchange.exchange.http_client import CONNECT_ERRORS, get_json
+from replicated_exchange.exchange.connections.http_client import CONNECT_ERRORS, get_json
 from replicated_exchange.harness.local import Statuses, is_whole
 
 AWAY: Final = "away"

@@ -6,8 +6,8 @@ from dataclasses import asdict, dataclass, field
 from typing import Any, NamedTuple
 
 from replicated_exchange.cluster.machine import system
-from replicated_exchange.exchange.elections import Election
-from replicated_exchange.exchange.output import counted
+from replicated_exchange.exchange.status.elections import Election
+from replicated_exchange.exchange.terminal.output import counted
 from replicated_exchange.harness.drill.checks import SessionTotals
 from replicated_exchange.harness.drill.faults import Incident
 from replicated_exchange.harness.drill.observer import RoleChange

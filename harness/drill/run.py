@@ -10,16 +10,16 @@ from typing import Final, NamedTuple
 
 from replicated_exchange.clients.fix_client import FixClientError
 from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.machine.waits import wait_at_most
 from replicated_exchange.cluster.tools import admin
-from replicated_exchange.cluster.waits import wait_at_most
-from replicated_exchange.exchange import pairs
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.config.partitions import FOLDER_PREFIX
 from replicated_exchange.exchange.config.process_table import FIX, POST_TRADE
-from replicated_exchange.exchange.elections import recent_elections
-from replicated_exchange.exchange.http_client import CONNECT_ERRORS
-from replicated_exchange.exchange.nodes import Nodes
-from replicated_exchange.exchange.output import counted, joined, listed
+from replicated_exchange.exchange.connections import pairs
+from replicated_exchange.exchange.connections.http_client import CONNECT_ERRORS
+from replicated_exchange.exchange.connections.nodes import Nodes
+from replicated_exchange.exchange.status.elections import recent_elections
+from replicated_exchange.exchange.terminal.output import counted, joined, listed
 from replicated_exchange.harness.drill import checks
 from replicated_exchange.harness.drill.control import Control
 from replicated_exchange.harness.drill.faults import EFFECT_S, Faults, until

@@ -11,7 +11,7 @@ from typing import Final, NamedTuple
 from replicated_exchange.cluster.settings import Address
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.config.settings import line_settings
-from replicated_exchange.exchange.http_client import CONNECT_ERRORS, get_json, one_ready
+from replicated_exchange.exchange.connections.http_client import CONNECT_ERRORS, get_json, one_ready
 from replicated_exchange.marketdata.receiver import FeedReceiver
 from replicated_exchange.protocols import itch50
 from replicated_exchange.protocols import itch50_messages as m

@@ -7,7 +7,7 @@ import contextlib
 from random import Random
 
 from replicated_exchange.cluster.codec import MARK_STATE, ClientFrame, pack_commands
-from replicated_exchange.cluster.replica import StateMark
+from replicated_exchange.cluster.replication.replica import StateMark
 from replicated_exchange.harness.simulation.member import SimulatedNode
 from replicated_exchange.harness.simulation.world import Violation, World
 

@@ -13,7 +13,7 @@ from typing import Final
 
 from replicated_exchange.cluster.gaps import Gap
 from replicated_exchange.cluster.interface import AppliedBatch
-from replicated_exchange.cluster.membership import Safety
+from replicated_exchange.cluster.members.membership import Safety
 from replicated_exchange.cluster.settings import WaitForDisk
 from replicated_exchange.cluster.sites.automatic import RETRY_S
 from replicated_exchange.cluster.sites.pledges import is_armed

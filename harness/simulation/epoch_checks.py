@@ -7,7 +7,7 @@ from typing import Any, NamedTuple
 
 from replicated_exchange.cluster.codec import STOP, batch_payload, unpack
 from replicated_exchange.cluster.core import NodeCore
-from replicated_exchange.cluster.membership import membership_of
+from replicated_exchange.cluster.members.membership import membership_of
 from replicated_exchange.cluster.snapshots.node_storage import NodeStorage
 from replicated_exchange.cluster.storage.journal import FlushJob
 from replicated_exchange.cluster.storage.segment import RecordKind, _records

@@ -15,9 +15,9 @@ from replicated_exchange.cluster.consensus.guard import SafetyViolation
 from replicated_exchange.cluster.consensus.member import Consensus
 from replicated_exchange.cluster.consensus.raft import RaftCore
 from replicated_exchange.cluster.core import NodeCore, SitePart
-from replicated_exchange.cluster.identity import Introductions
 from replicated_exchange.cluster.interface import AppliedBatch
 from replicated_exchange.cluster.machine.forks import ChildFailed, Done
+from replicated_exchange.cluster.members.identity import Introductions
 from replicated_exchange.cluster.node.fast_path_parts import add_fast_path
 from replicated_exchange.cluster.settings import NodeSettings
 from replicated_exchange.cluster.snapshots.node_storage import NodeStorage

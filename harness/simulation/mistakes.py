@@ -10,7 +10,7 @@ from random import Random
 from typing import Final
 
 from replicated_exchange.cluster.codec import IDENTIFY, ClientFrame, encode_batch, pack_commands
-from replicated_exchange.cluster.identity import Identity
+from replicated_exchange.cluster.members.identity import Identity
 from replicated_exchange.cluster.storage.journal import Journal
 from replicated_exchange.cluster.storage.marker import write_marker
 from replicated_exchange.harness.simulation.disk import SimulatedDisk

@@ -16,7 +16,6 @@ from typing import Any, NamedTuple
 
 from replicated_exchange import native
 from replicated_exchange.cluster import core
-from replicated_exchange.cluster.clock import ClockComparison, NodeClock
 from replicated_exchange.cluster.codec import ClientFrame
 from replicated_exchange.cluster.consensus import guard, observer
 from replicated_exchange.cluster.consensus import member as consensus
@@ -28,9 +27,11 @@ from replicated_exchange.cluster.consensus.guard import Delivery, VoteCount
 from replicated_exchange.cluster.consensus.log_feed import LogFeed
 from replicated_exchange.cluster.consensus.observer import Observer
 from replicated_exchange.cluster.consensus.raft import RaftCore
-from replicated_exchange.cluster.identity import Introductions
 from replicated_exchange.cluster.leader.leadership import Leadership
-from replicated_exchange.cluster.replica import Replica
+from replicated_exchange.cluster.members.identity import Introductions
+from replicated_exchange.cluster.replication.clock import ClockComparison, NodeClock
+from replicated_exchange.cluster.replication.replica import Replica
+from replicated_exchange.cluster.replication.upgrades import Upgrades
 from replicated_exchange.cluster.sites import automatic, promotion, safety, second_disks, witness
 from replicated_exchange.cluster.sites import member as site_member
 from replicated_exchange.cluster.sites.activity import ActiveSite
@@ -48,7 +49,6 @@ from replicated_exchange.cluster.snapshots.store import SnapshotStore
 from replicated_exchange.cluster.storage import journal, segment
 from replicated_exchange.cluster.storage.journal import Journal
 from replicated_exchange.cluster.storage.segment import SegmentWriter
-from replicated_exchange.cluster.upgrades import Upgrades
 from replicated_exchange.harness.campaigns import Outcome
 from replicated_exchange.harness.simulation.automatic import is_automatic
 from replicated_exchange.harness.simulation.checks import Checks

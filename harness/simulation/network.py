@@ -14,16 +14,16 @@ from dataclasses import dataclass, field
 from itertools import combinations, permutations
 from typing import Any
 
-from replicated_exchange.cluster.clock import MESSAGES as CLOCK_MESSAGES
 from replicated_exchange.cluster.codec import decode_raft_message, frame, pack
 from replicated_exchange.cluster.fast_path import NO_FAST_PATH
-from replicated_exchange.cluster.identity import Introductions, PeerMismatch, PeerRemoved
+from replicated_exchange.cluster.members.identity import Introductions, PeerMismatch, PeerRemoved
+from replicated_exchange.cluster.network.transport import PeerLink
+from replicated_exchange.cluster.replication.clock import MESSAGES as CLOCK_MESSAGES
 from replicated_exchange.cluster.settings import Address
-from replicated_exchange.cluster.transport import PeerLink
 from replicated_exchange.harness.simulation.world import Life, Violation, World
 
 SILENCE_S = 1.0
-"""A connection that is silent for this long is closed (cluster/transport.py)."""
+"""A connection that is silent for this long is closed (cluster/network/transport.py)."""
 
 
 @dataclass(slots=True)
@@ -229,7 +229,7 @@ class Fabric:
             self._world.after(delay_s, end.opened, peer, self._epoch, life=end.life)
 
     def _introduce(self, one: SimulatedNetwork, other: SimulatedNetwork) -> bool:
-        """Whether both nodes accept each other (cluster/transport.py)."""
+        """Whether both nodes accept each other (cluster/network/transport.py)."""
         try:
             for end, peer in ((one, other), (other, one)):
                 theirs = peer.members.introduction(end.node_id)

@@ -8,9 +8,9 @@ from random import Random
 
 from replicated_exchange.cluster.codec import OPERATE
 from replicated_exchange.cluster.core import NodeCore
-from replicated_exchange.cluster.membership import Member as Node
-from replicated_exchange.cluster.membership import Membership
-from replicated_exchange.cluster.node_plans import added_row
+from replicated_exchange.cluster.members.membership import Member as Node
+from replicated_exchange.cluster.members.membership import Membership
+from replicated_exchange.cluster.replication.node_plans import added_row
 from replicated_exchange.cluster.settings import Address
 from replicated_exchange.harness.simulation.epoch_checks import EpochChecks
 from replicated_exchange.harness.simulation.fault_scenarios import ScenarioRunner

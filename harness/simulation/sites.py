@@ -14,7 +14,7 @@ from itertools import permutations, product
 from typing import Final, NamedTuple, TypeAlias
 
 from replicated_exchange.cluster.consensus.raft import use_clock
-from replicated_exchange.cluster.membership import Safety
+from replicated_exchange.cluster.members.membership import Safety
 from replicated_exchange.cluster.settings import SiteRules, WaitForDisk
 from replicated_exchange.cluster.sites import promotion
 from replicated_exchange.cluster.sites.fence import WITNESS

@@ -19,7 +19,7 @@ from replicated_exchange.embedded.folders import Image, folders_of
 from replicated_exchange.embedded.host import Host
 from replicated_exchange.embedded.services import Services
 from replicated_exchange.exchange.config.file import Config
-from replicated_exchange.exchange.processes import find_process
+from replicated_exchange.exchange.machine.processes import find_process
 
 _SECTOR: Final = 512
 _LOG_HEAD, _FRAME_HEAD = 32, 24

@@ -30,8 +30,8 @@ from replicated_exchange.exchange.commands.users.users import ROLES
 from replicated_exchange.exchange.config.file import Config, load
 from replicated_exchange.exchange.config.process_table import MARKET_DATA, NODE, WITNESS
 from replicated_exchange.exchange.config.settings import node_addresses
-from replicated_exchange.exchange.new_folder import write_exchange_folder
-from replicated_exchange.exchange.processes import check_data_dir
+from replicated_exchange.exchange.folders.new_folder import write_exchange_folder
+from replicated_exchange.exchange.machine.processes import check_data_dir
 from replicated_exchange.gateway.http.api_keys import new_key
 from replicated_exchange.harness.local import WatchedExchange, wait_for
 from replicated_exchange.harness.whole.disks import Disks

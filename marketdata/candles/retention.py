@@ -12,7 +12,7 @@ from collections.abc import Iterable
 from functools import partial
 from typing import Final
 
-from replicated_exchange.cluster.long_stops import kept_from_s
+from replicated_exchange.cluster.clocks.long_stops import kept_from_s
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.marketdata.candles.aggregation import DAY_S
 from replicated_exchange.marketdata.candles.history import TradeHistory

@@ -15,11 +15,11 @@ from functools import partial
 from typing import Final
 
 from replicated_exchange.cluster.client import ClusterClient
+from replicated_exchange.cluster.clocks.ticks import next_tick
 from replicated_exchange.cluster.gaps import Gap
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.server.failures import report_failure
 from replicated_exchange.cluster.server.tasks import Tasks
-from replicated_exchange.cluster.ticks import next_tick
 from replicated_exchange.marketdata.activity import LogActivity
 from replicated_exchange.marketdata.depth import FeedError
 from replicated_exchange.marketdata.fix.market import Market

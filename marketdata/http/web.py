@@ -12,7 +12,7 @@ from prometheus_client import generate_latest
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily
 from prometheus_client.metrics_core import Metric
 
-from replicated_exchange.cluster import process_metrics
+from replicated_exchange.cluster.monitoring import process_metrics
 from replicated_exchange.cluster.node.metrics import CONTENT_TYPE
 from replicated_exchange.cluster.server.http_library import web
 from replicated_exchange.cluster.server.http_server import in_turn

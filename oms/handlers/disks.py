@@ -1,4 +1,4 @@
-"""The leader's command about disks that are nearly full (cluster/disk_space.py)."""
+"""The leader's command about disks that are nearly full (cluster/retention/disk_space.py)."""
 
 from __future__ import annotations
 

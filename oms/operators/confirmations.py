@@ -1,4 +1,5 @@
-"""The command that carries an operator's confirmation of a loss (cluster/confirmed_losses.py)."""
+"""The command that carries an operator's confirmation of a loss
+(cluster/replication/confirmed_losses.py)."""
 
 from __future__ import annotations
 

@@ -1,8 +1,8 @@
 """The persons behind the names of operators.
 
 The nodes check that a command names the owner of its certificate, or comes from the operations page
-(cluster/access.py). A user of the page logs in with a password, which the operator who added the
-user has seen. That user therefore counts as the same person as that operator.
+(cluster/members/access.py). A user of the page logs in with a password, which the operator who
+added the user has seen. That user therefore counts as the same person as that operator.
 """
 
 from __future__ import annotations

@@ -22,7 +22,7 @@ from replicated_exchange.cluster.errors import ClientRefused, NoQuorum, Unreacha
 from replicated_exchange.cluster.gaps import Gap, Gaps
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.machine.folders import make_folder
-from replicated_exchange.cluster.replica import Action
+from replicated_exchange.cluster.replication.replica import Action
 from replicated_exchange.cluster.retention.client import ArchiveClient, Holding, NodeFailure
 from replicated_exchange.cluster.retention.keeper import Archived
 from replicated_exchange.cluster.server.small_files import write_file

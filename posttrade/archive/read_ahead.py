@@ -13,9 +13,9 @@ from typing import Final
 
 from replicated_exchange.cluster.codec import LogFacts
 from replicated_exchange.cluster.gaps import Gaps
+from replicated_exchange.cluster.machine.waits import wait_at_most
 from replicated_exchange.cluster.retention.client import ArchiveClient, NodeFailure
 from replicated_exchange.cluster.storage.event_store import Record
-from replicated_exchange.cluster.waits import wait_at_most
 from replicated_exchange.posttrade.archive.draft import Draft, discard
 from replicated_exchange.posttrade.consumer import Unavailable
 

@@ -22,7 +22,7 @@ from replicated_exchange.cluster.errors import ClientRefused
 from replicated_exchange.cluster.gaps import Gaps
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.reader import ReadBatch
-from replicated_exchange.cluster.replica import Action
+from replicated_exchange.cluster.replication.replica import Action
 from replicated_exchange.cluster.service import Event
 from replicated_exchange.posttrade.archive.actions import Numbered
 from replicated_exchange.posttrade.archive.history import Day, Span, days_of, history

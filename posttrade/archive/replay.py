@@ -7,7 +7,7 @@ from pathlib import Path
 
 from replicated_exchange.cluster.codec import CodecError, decode_batch
 from replicated_exchange.cluster.interface import AppliedBatch
-from replicated_exchange.cluster.replica import Replica
+from replicated_exchange.cluster.replication.replica import Replica
 from replicated_exchange.cluster.service import Service
 from replicated_exchange.cluster.snapshots.rebuild import Rebuilt
 from replicated_exchange.cluster.snapshots.store import SnapshotError, decode_snapshot, restore

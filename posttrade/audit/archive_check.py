@@ -11,7 +11,7 @@ from collections.abc import Collection, Sequence
 from contextlib import suppress
 from typing import NamedTuple
 
-from replicated_exchange.cluster.node_plans import VOTERS_MIN
+from replicated_exchange.cluster.replication.node_plans import VOTERS_MIN
 from replicated_exchange.posttrade.audit.archived import (
     ArchivedSegment,
     Stretch,

@@ -20,9 +20,9 @@ from functools import partial
 from ssl import SSLContext
 from typing import Any, Final, NamedTuple
 
-from replicated_exchange.cluster.directory import note_members, voters_among
 from replicated_exchange.cluster.errors import Unreachable
 from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.network.directory import note_members, voters_among
 from replicated_exchange.cluster.settings import Address
 from replicated_exchange.cluster.tools import admin
 

@@ -23,9 +23,9 @@ from contextlib import ExitStack, suppress
 from pathlib import Path
 from typing import Any, Final, TypeAlias
 
-from replicated_exchange.cluster.access import EDGE_QUERY
 from replicated_exchange.cluster.codec import pack, unpack
 from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.members.access import EDGE_QUERY
 from replicated_exchange.cluster.server.small_files import PRIVATE, is_missing_or_empty, write_file
 from replicated_exchange.cluster.server.tls import TlsError, client_context
 from replicated_exchange.cluster.settings import Address, TlsSettings

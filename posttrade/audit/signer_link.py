@@ -9,8 +9,8 @@ from typing import Any, Final, NamedTuple
 
 from replicated_exchange.cluster.codec import pack, unpack
 from replicated_exchange.cluster.machine import system
-from replicated_exchange.cluster.member_view import configured_membership
-from replicated_exchange.cluster.membership import with_addresses
+from replicated_exchange.cluster.members.membership import with_addresses
+from replicated_exchange.cluster.replication.member_view import configured_membership
 from replicated_exchange.cluster.settings import NodeSettings
 from replicated_exchange.posttrade.audit.leaves import Tree
 from replicated_exchange.posttrade.audit.questions import Answer, State

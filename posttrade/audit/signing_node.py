@@ -7,14 +7,14 @@ import asyncio
 from pathlib import Path
 from typing import Any, Final
 
-from replicated_exchange.cluster.access import EDGE_QUERY, TREE_QUERY
 from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.machine.waits import wait_at_most
+from replicated_exchange.cluster.members.access import EDGE_QUERY, TREE_QUERY
+from replicated_exchange.cluster.monitoring.status import Condition
 from replicated_exchange.cluster.node.node import Node
 from replicated_exchange.cluster.server.failures import report_failure
 from replicated_exchange.cluster.settings import NodeSettings
 from replicated_exchange.cluster.snapshots.node_storage import NodeFolders
-from replicated_exchange.cluster.status import Condition
-from replicated_exchange.cluster.waits import wait_at_most
 from replicated_exchange.oms.commands import CommandKind, StartAuditTree
 from replicated_exchange.posttrade.audit.leaves import SALT_KEY_BYTES, Tree, trees_of
 from replicated_exchange.posttrade.audit.merkle import TILE_WIDTH

@@ -6,8 +6,8 @@ from collections import Counter
 from collections.abc import Mapping
 from typing import Any, Final, NamedTuple
 
-from replicated_exchange.cluster.access import TREE_QUERY
 from replicated_exchange.cluster.errors import no_node_answers
+from replicated_exchange.cluster.members.access import TREE_QUERY
 from replicated_exchange.posttrade.audit.leaves import Tree
 from replicated_exchange.posttrade.audit.merkle import Tile
 from replicated_exchange.posttrade.audit.notes import Checkpoint, Key

@@ -15,7 +15,7 @@ from functools import reduce
 from pathlib import Path
 from typing import Final
 
-from replicated_exchange.cluster.long_stops import DAY_NS, LongStops
+from replicated_exchange.cluster.clocks.long_stops import DAY_NS, LongStops
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.machine.folders import make_folder
 from replicated_exchange.cluster.reader import Position, ReadBatch

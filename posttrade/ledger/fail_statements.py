@@ -14,9 +14,9 @@ from operator import itemgetter
 from typing import Any, Final, NamedTuple, TypeAlias
 
 from replicated_exchange.cluster.client import ClusterClient, ConnectionState, EventBatch
+from replicated_exchange.cluster.clocks.ticks import next_tick
 from replicated_exchange.cluster.errors import ClientRefused, NoQuorum, Unreachable
 from replicated_exchange.cluster.machine import system
-from replicated_exchange.cluster.ticks import next_tick
 from replicated_exchange.oms.accounts.limits import clamped
 from replicated_exchange.oms.commands import Command, CommandKind, StateFails
 from replicated_exchange.oms.events.clearing import OF_THE_LEDGER

@@ -7,10 +7,10 @@ import sqlite3
 from functools import partial
 from typing import Any, Final
 
-from replicated_exchange.cluster.long_stops import kept_from_ns
+from replicated_exchange.cluster.clocks.long_stops import kept_from_ns
 from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.machine.waits import wait_at_most
 from replicated_exchange.cluster.server import bugs
-from replicated_exchange.cluster.waits import wait_at_most
 from replicated_exchange.posttrade.consumer import Unavailable
 from replicated_exchange.posttrade.notifications.database import Database, now_ms
 from replicated_exchange.posttrade.notifications.mail import Mailer

@@ -21,9 +21,9 @@ from typing import Any, Final, NamedTuple
 
 from replicated_exchange.cluster.errors import ClientRefused
 from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.machine.waits import wait_at_most
 from replicated_exchange.cluster.server import bugs
 from replicated_exchange.cluster.server.http_library import web
-from replicated_exchange.cluster.waits import wait_at_most
 from replicated_exchange.posttrade.consumer import Unavailable
 from replicated_exchange.posttrade.gateway_port import Caller, PortRoute, Refusal
 from replicated_exchange.posttrade.notifications.address_moves import AddressMoves

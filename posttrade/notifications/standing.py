@@ -13,9 +13,9 @@ from contextlib import suppress
 from functools import partial
 from typing import Any, Final, NamedTuple
 
-from replicated_exchange.cluster.access import EVERYBODY
 from replicated_exchange.cluster.errors import ClientRefused
 from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.members.access import EVERYBODY
 from replicated_exchange.cluster.reader import EventReader
 from replicated_exchange.oms.queries import catalog
 from replicated_exchange.oms.queries.query import Query

@@ -12,7 +12,7 @@ from typing import Any, Final
 from replicated_exchange.arguments import UNIT
 from replicated_exchange.backtest.result import Curves, Result
 from replicated_exchange.backtest.views import Fill, Moment, clock
-from replicated_exchange.exchange.output import Table
+from replicated_exchange.exchange.terminal.output import Table
 from replicated_exchange.oms.price import format_cents, format_exactly, format_price
 from replicated_exchange.play.fidelity import table_values
 

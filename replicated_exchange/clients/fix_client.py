@@ -16,8 +16,8 @@ from typing import Any
 
 from replicated_exchange.clients.tasks import cancel, wait_until_set
 from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.machine.waits import wait_at_most
 from replicated_exchange.cluster.settings import Address
-from replicated_exchange.cluster.waits import wait_at_most
 from replicated_exchange.gateway.fix.connection import Connection
 from replicated_exchange.gateway.fix.inbox import Inbox
 from replicated_exchange.gateway.fix.session_layer.session import (

@@ -21,7 +21,7 @@ from replicated_exchange.exchange.commands.options import (
     report_option,
     verb,
 )
-from replicated_exchange.exchange.output import Table, report, warn
+from replicated_exchange.exchange.terminal.output import Table, report, warn
 from replicated_exchange.oms.price import format_amount, parse_amount
 
 if TYPE_CHECKING:

@@ -15,7 +15,7 @@ from typing import Any, Final, TypeVar
 import click
 
 from replicated_exchange.exchange.commands.options import ExitWith, Failed
-from replicated_exchange.exchange.output import wants_json
+from replicated_exchange.exchange.terminal.output import wants_json
 
 T = TypeVar("T")
 _LAST_OUTPUT_S: Final = 5.0

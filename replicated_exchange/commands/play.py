@@ -23,7 +23,7 @@ from replicated_exchange.exchange.commands.options import (
 )
 from replicated_exchange.exchange.commands.payments import ask_about
 from replicated_exchange.exchange.config.file import Config
-from replicated_exchange.exchange.output import report, warn
+from replicated_exchange.exchange.terminal.output import report, warn
 from replicated_exchange.oms.state.reference_data import is_symbol
 
 _SLOWEST: Final = 0.001

@@ -28,7 +28,7 @@ from replicated_exchange.exchange.commands.options import (
 )
 from replicated_exchange.exchange.commands.parameters import Command
 from replicated_exchange.exchange.config.file import Config
-from replicated_exchange.exchange.output import say
+from replicated_exchange.exchange.terminal.output import say
 
 _OF_A_BACKTEST: Final = {
     "--runs": "a live market cannot be repeated",

@@ -13,7 +13,6 @@ import click
 
 from replicated_exchange.arguments import UNIT
 from replicated_exchange.cluster.machine.extras import how_to_install
-from replicated_exchange.exchange import streams
 from replicated_exchange.exchange.commands.options import (
     EXIT_USAGE,
     FILE,
@@ -21,7 +20,8 @@ from replicated_exchange.exchange.commands.options import (
     Failed,
     Function,
 )
-from replicated_exchange.exchange.output import report, say, wants_json
+from replicated_exchange.exchange.terminal import streams
+from replicated_exchange.exchange.terminal.output import report, say, wants_json
 from replicated_exchange.oms.price import parse_price
 from replicated_exchange.oms.state.reference_data import is_symbol
 

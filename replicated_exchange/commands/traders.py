@@ -12,7 +12,6 @@ from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.settings import Address
 from replicated_exchange.commands.bars_options import BarFiles, bars_options
 from replicated_exchange.commands.play import symbols_in
-from replicated_exchange.exchange import log, processes
 from replicated_exchange.exchange.commands.nodes import (
     ask,
     by_partition,
@@ -28,8 +27,9 @@ from replicated_exchange.exchange.commands.options import (
 )
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.config.process_table import Process
-from replicated_exchange.exchange.output import Table, listed, report, say
-from replicated_exchange.exchange.traders_status import NAME, read_status
+from replicated_exchange.exchange.machine import log, processes
+from replicated_exchange.exchange.status.traders_status import NAME, read_status
+from replicated_exchange.exchange.terminal.output import Table, listed, report, say
 from replicated_exchange.oms.queries import catalog
 
 if TYPE_CHECKING:

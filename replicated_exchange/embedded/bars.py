@@ -21,7 +21,7 @@ from replicated_exchange.embedded.services import Services
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.config.process_table import MARKET_DATA
 from replicated_exchange.exchange.config.simulated_traders import ACCOUNTS
-from replicated_exchange.exchange.output import listed
+from replicated_exchange.exchange.terminal.output import listed
 from replicated_exchange.market.live.bar_desk import BarDesk, Play
 from replicated_exchange.market.live.bar_history import at_own_times, store_past
 from replicated_exchange.market.live.bar_path import on_tick

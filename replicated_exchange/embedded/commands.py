@@ -19,10 +19,10 @@ from click.globals import pop_context, push_context
 
 from replicated_exchange.embedded.fibers import steps_of
 from replicated_exchange.embedded.loop import EmbeddedLoop
-from replicated_exchange.exchange import streams
-from replicated_exchange.exchange.command_index import with_new_name
-from replicated_exchange.exchange.command_tree import cli
+from replicated_exchange.exchange.command_line.command_index import with_new_name
+from replicated_exchange.exchange.command_line.command_tree import cli
 from replicated_exchange.exchange.exit_codes import exit_code_of
+from replicated_exchange.exchange.terminal import streams
 
 _NEEDS_PROCESSES: Final = {
     ("up", "run", "cluster kill-leader", "cluster roll"): "use the methods `kill` and `restart`",

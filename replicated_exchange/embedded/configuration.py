@@ -11,8 +11,8 @@ from decimal import Decimal
 from pathlib import Path
 from typing import Any, Final, TypeAlias
 
-from replicated_exchange.cluster.identity import new_cluster_id
 from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.members.identity import new_cluster_id
 from replicated_exchange.cluster.server.small_files import PRIVATE, write_file
 from replicated_exchange.embedded.ports import free_base_port
 from replicated_exchange.exchange.config.errors import ConfigError
@@ -29,14 +29,14 @@ from replicated_exchange.exchange.config.partitions import ports_of_partitions
 from replicated_exchange.exchange.config.text import default_text
 from replicated_exchange.exchange.config.text_file import read_text_file
 from replicated_exchange.exchange.config.trading_day import TradingDaySection
-from replicated_exchange.exchange.new_folder import (
+from replicated_exchange.exchange.folders.new_folder import (
     RETENTIONS,
     SAMPLE_PRICES,
     SPARES,
     new_config,
     partition_tables,
 )
-from replicated_exchange.exchange.output import listed
+from replicated_exchange.exchange.terminal.output import listed
 from replicated_exchange.oms.price import format_price
 
 Members: TypeAlias = Sequence[str] | Mapping[str, Any] | Path

@@ -31,9 +31,9 @@ from replicated_exchange.embedded.ports import release
 from replicated_exchange.embedded.services import PATIENCE_S, EmbeddedError, Services
 from replicated_exchange.exchange.config.file import FILE_NAME, Config
 from replicated_exchange.exchange.config.process_table import FIX, NODE, WEB
-from replicated_exchange.exchange.output import listed
-from replicated_exchange.exchange.pairs import pair_of
-from replicated_exchange.exchange.processes import started_mark_path
+from replicated_exchange.exchange.connections.pairs import pair_of
+from replicated_exchange.exchange.machine.processes import started_mark_path
+from replicated_exchange.exchange.terminal.output import listed
 from replicated_exchange.live.trader import Trader
 from replicated_exchange.oms.state.users import web_session
 

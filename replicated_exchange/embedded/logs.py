@@ -9,7 +9,7 @@ from pathlib import Path
 
 from replicated_exchange.embedded.host import Host
 from replicated_exchange.exchange.config.file import Config
-from replicated_exchange.exchange.log import JsonFormatter, LogFile, UtcFormatter
+from replicated_exchange.exchange.machine.log import JsonFormatter, LogFile, UtcFormatter
 
 
 def log_path(config: Config, name: str) -> Path:

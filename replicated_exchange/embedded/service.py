@@ -14,10 +14,10 @@ from replicated_exchange.embedded.fibers import in_fiber
 from replicated_exchange.embedded.folders import Image, folders_of, put_back, read_image
 from replicated_exchange.embedded.logs import log_path, own_log
 from replicated_exchange.embedded.loop import EmbeddedLoop
-from replicated_exchange.exchange import processes
 from replicated_exchange.exchange.config.exposure import check_exposure
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.config.process_table import NODE, Process
+from replicated_exchange.exchange.machine import processes
 from replicated_exchange.exchange.wiring.running import EXIT_OK, factory_of, log_ending, serve
 from replicated_exchange.exchange.wiring.services import Factory, Service
 

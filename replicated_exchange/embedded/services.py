@@ -11,8 +11,8 @@ from datetime import UTC, time, timedelta
 from typing import TYPE_CHECKING, Any, Final
 from weakref import WeakKeyDictionary
 
-from replicated_exchange.cluster import process_metrics
 from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.monitoring import process_metrics
 from replicated_exchange.cluster.node.http import CONDITION_S
 from replicated_exchange.cluster.server import bugs
 from replicated_exchange.cluster.server.http_library import forget_servers
@@ -23,7 +23,6 @@ from replicated_exchange.embedded.host import Host
 from replicated_exchange.embedded.logs import log_path
 from replicated_exchange.embedded.loop import EmbeddedLoop
 from replicated_exchange.embedded.service import RunningService
-from replicated_exchange.exchange import pairs, processes
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.config.process_table import (
     FIX_MARKET_DATA,
@@ -33,6 +32,8 @@ from replicated_exchange.exchange.config.process_table import (
     RELAY,
     Process,
 )
+from replicated_exchange.exchange.connections import pairs
+from replicated_exchange.exchange.machine import processes
 from replicated_exchange.exchange.wiring.running import build_labels
 from replicated_exchange.oms.events import EventKind
 from replicated_exchange.oms.events.schema import as_json

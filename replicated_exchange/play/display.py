@@ -11,8 +11,8 @@ from rich.progress import BarColumn, Progress, TaskProgressColumn, TextColumn, T
 
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.server.plain_text import plain
-from replicated_exchange.exchange import streams
-from replicated_exchange.exchange.output import Table, say
+from replicated_exchange.exchange.terminal import streams
+from replicated_exchange.exchange.terminal.output import Table, say
 from replicated_exchange.play.fidelity import table_values
 
 _BAR_EVERY_S: Final = 0.1

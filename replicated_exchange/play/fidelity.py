@@ -5,7 +5,7 @@ from __future__ import annotations
 from math import inf
 from typing import Any, Final
 
-from replicated_exchange.exchange.output import counted
+from replicated_exchange.exchange.terminal.output import counted
 from replicated_exchange.play.files import FlowFile
 from replicated_exchange.play.lobster import LobsterReader
 from replicated_exchange.play.requests import Skipped, Translator

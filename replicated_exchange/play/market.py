@@ -13,9 +13,9 @@ from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.tools import admin
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.config.members import InstrumentSection
-from replicated_exchange.exchange.node_queries import configuration
-from replicated_exchange.exchange.nodes import Nodes
-from replicated_exchange.exchange.output import config_words, listed
+from replicated_exchange.exchange.connections.node_queries import configuration
+from replicated_exchange.exchange.connections.nodes import Nodes
+from replicated_exchange.exchange.terminal.output import config_words, listed
 from replicated_exchange.oms.commands import (
     AddReferenceData,
     Command,

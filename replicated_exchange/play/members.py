@@ -18,10 +18,10 @@ from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.config.keys import LABEL
 from replicated_exchange.exchange.config.process_table import FIX, OUCH
 from replicated_exchange.exchange.config.text_file import read_text_file
-from replicated_exchange.exchange.http_client import CONNECT_ERRORS, get_json
-from replicated_exchange.exchange.new_folder import PASSWORDS
-from replicated_exchange.exchange.output import listed
-from replicated_exchange.exchange.traders_status import guard_of
+from replicated_exchange.exchange.connections.http_client import CONNECT_ERRORS, get_json
+from replicated_exchange.exchange.folders.new_folder import PASSWORDS
+from replicated_exchange.exchange.status.traders_status import guard_of
+from replicated_exchange.exchange.terminal.output import listed
 from replicated_exchange.gateway.fix.session_layer.settings import FixSessionSettings
 from replicated_exchange.gateway.ouch.settings import OuchUserSettings
 from replicated_exchange.oms.accounts.limits import Scope

@@ -8,7 +8,7 @@ import signal
 from typing import Any, Final, NamedTuple
 
 from replicated_exchange.cluster.tools.admin import NoQuorum, Unreachable
-from replicated_exchange.exchange.output import first_lines, listed, say, warn
+from replicated_exchange.exchange.terminal.output import first_lines, listed, say, warn
 from replicated_exchange.oms.price import format_price
 from replicated_exchange.play.display import progress
 from replicated_exchange.play.entries import Login, Obstacle

@@ -6,7 +6,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from math import gcd
 
-from replicated_exchange.exchange.output import listed
+from replicated_exchange.exchange.terminal.output import listed
 from replicated_exchange.oms.price import BASIS_POINTS
 from replicated_exchange.play.display import progress
 from replicated_exchange.play.files import FlowFile

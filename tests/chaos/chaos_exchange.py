@@ -15,7 +15,7 @@ from replicated_exchange.cluster.settings import Address
 from replicated_exchange.embedded.ports import free_base_port
 from replicated_exchange.exchange.config import file as configuration
 from replicated_exchange.exchange.config.keys import toml_text
-from replicated_exchange.exchange.new_folder import write_exchange_folder
+from replicated_exchange.exchange.folders.new_folder import write_exchange_folder
 from replicated_exchange.harness.local import LocalExchange, SeparateExchange
 from replicated_exchange.harness.machines import Machines, SpreadExchange, write_spread_folder
 

@@ -27,7 +27,7 @@ from replicated_exchange import (
 from replicated_exchange.clients import async_trader
 from replicated_exchange.clients.gateways import OrderSocket
 from replicated_exchange.cluster.server.http_library import aiohttp
-from replicated_exchange.exchange.certificates import AUTHORITY, MEMBERS, make_certificates
+from replicated_exchange.exchange.folders.certificates import AUTHORITY, MEMBERS, make_certificates
 from replicated_exchange.gateway.web.v1 import stream
 from replicated_exchange.gateway.web.v1.stream_orders import ACTIONS, StreamOrders
 from replicated_exchange.harness.deadlines import scaled

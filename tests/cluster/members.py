@@ -2,7 +2,7 @@
 
 from collections.abc import Sequence
 
-from replicated_exchange.cluster.identity import Identity, Introduction, Introductions
+from replicated_exchange.cluster.members.identity import Identity, Introduction, Introductions
 
 Entry = tuple[bytes, int, int]
 

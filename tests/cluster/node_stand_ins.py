@@ -10,7 +10,7 @@ from snapshot_lab import NODE, SNAPSHOTS, ManualRuntime, MemoryDisk, Story, head
 from replicated_exchange.cluster.codec import unpack
 from replicated_exchange.cluster.gaps import Gaps
 from replicated_exchange.cluster.interface import AppliedBatch
-from replicated_exchange.cluster.replica import ClientRecord, Replica
+from replicated_exchange.cluster.replication.replica import ClientRecord, Replica
 from replicated_exchange.cluster.snapshots.node_storage import NodeFolders
 from replicated_exchange.cluster.snapshots.receiver import SnapshotReceiver
 from replicated_exchange.cluster.snapshots.store import SnapshotStore

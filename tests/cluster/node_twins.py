@@ -17,8 +17,8 @@ import msgpack
 
 from replicated_exchange.cluster.client_port.port import ClientConnection
 from replicated_exchange.cluster.codec import MAX_FRAME_BYTES, decode_raft_message
+from replicated_exchange.cluster.network.transport import _Link
 from replicated_exchange.cluster.server.limited_log import LimitedLog
-from replicated_exchange.cluster.transport import _Link
 from replicated_exchange.harness.simulation.checks import Checks
 from replicated_exchange.harness.simulation.gateway import Pipe
 from replicated_exchange.harness.simulation.member import SimulatedNode, Watch

@@ -6,7 +6,7 @@ from replicated_exchange.cluster.codec import (
     encode_batch,
     pack_commands,
 )
-from replicated_exchange.cluster.replica import Replica
+from replicated_exchange.cluster.replication.replica import Replica
 from replicated_exchange.exchange.service.replicated import ExchangeService
 from replicated_exchange.oms.commands import (
     CommandKind,

@@ -10,7 +10,7 @@ from typing import Any
 from random_log import RandomLog
 
 from replicated_exchange.cluster.codec import pack
-from replicated_exchange.cluster.replica import Replica
+from replicated_exchange.cluster.replication.replica import Replica
 from replicated_exchange.cluster.snapshots.store import SnapshotHeader
 from replicated_exchange.cluster.storage.journal import Entry, FlushDone, FlushJob, Journal
 from replicated_exchange.exchange.service.replicated import ExchangeService

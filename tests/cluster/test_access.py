@@ -4,7 +4,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from replicated_exchange.cluster.access import (
+from replicated_exchange.cluster.members.access import (
     EVERYBODY,
     Denied,
     EventFilter,

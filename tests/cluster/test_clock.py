@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from replicated_exchange.cluster.clock import LeaderClock
+from replicated_exchange.cluster.replication.clock import LeaderClock
 
 MS = 1_000_000
 START_NS = 1_700_000_000_400_000_000  # 0.4 s after a full second

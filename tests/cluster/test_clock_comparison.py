@@ -2,7 +2,7 @@
 
 import random
 
-from replicated_exchange.cluster.clock import ClockComparison, Distance
+from replicated_exchange.cluster.replication.clock import ClockComparison, Distance
 
 S = 1_000_000_000
 HOUR = 3600 * S

@@ -10,8 +10,8 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from replicated_exchange.cluster import codec
+from replicated_exchange.cluster.client_port.submissions import reader_of
 from replicated_exchange.cluster.codec import CodecError, FrameReader
-from replicated_exchange.cluster.submissions import reader_of
 from replicated_exchange.exchange.service.replicated import ExchangeService
 from replicated_exchange.oms import submissions
 from replicated_exchange.oms.commands import CommandKind, EnterOrder

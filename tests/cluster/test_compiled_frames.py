@@ -8,9 +8,9 @@ import pytest
 
 from replicated_exchange import native
 from replicated_exchange.cluster.client_port import event_frames as frames
+from replicated_exchange.cluster.client_port.submissions import reader_of
 from replicated_exchange.cluster.codec import MARK_STATE, CodecError, pack, unpack
 from replicated_exchange.cluster.interface import AppliedBatch
-from replicated_exchange.cluster.submissions import reader_of
 from replicated_exchange.exchange.service.replicated import ExchangeService
 from replicated_exchange.native.events import PackedEvents
 

@@ -14,11 +14,12 @@ import uvloop
 from members import member
 from node_process import address
 
-from replicated_exchange.cluster import client, transport
+from replicated_exchange.cluster import client
 from replicated_exchange.cluster.client import ClusterClient, ConnectionState, NodeLink
 from replicated_exchange.cluster.codec import TEMPORARY, FrameKind, FrameReader, frame, unpack
+from replicated_exchange.cluster.network import transport
+from replicated_exchange.cluster.network.transport import PeerNetwork
 from replicated_exchange.cluster.tools import admin
-from replicated_exchange.cluster.transport import PeerNetwork
 from replicated_exchange.embedded.ports import free_port
 from replicated_exchange.harness.deadlines import scaled
 from replicated_exchange.oms.commands import ClockTick, CommandKind

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from replicated_exchange.cluster.disk_space import ABSENCE_S, Reserve, ShortNodes
+from replicated_exchange.cluster.retention.disk_space import ABSENCE_S, Reserve, ShortNodes
 
 MIB = 1 << 20
 

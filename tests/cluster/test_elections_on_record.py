@@ -10,16 +10,16 @@ from support.drop_copy_reader import order
 from support.embedded import embedded_exchange, new_embedded_exchange, started
 
 from replicated_exchange.clients.fix_client import FixClient
-from replicated_exchange.cluster import elections
-from replicated_exchange.cluster.election_record import ElectionRecord
-from replicated_exchange.cluster.elections import ELECTIONS_KEPT, Entry, merged
-from replicated_exchange.cluster.identity import Introductions
 from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.members.identity import Introductions
+from replicated_exchange.cluster.monitoring import elections
+from replicated_exchange.cluster.monitoring.election_record import ElectionRecord
+from replicated_exchange.cluster.monitoring.elections import ELECTIONS_KEPT, Entry, merged
 from replicated_exchange.cluster.node import node
 from replicated_exchange.cluster.tools import admin
 from replicated_exchange.exchange.config.file import with_learned
-from replicated_exchange.exchange.elections import recent_elections
-from replicated_exchange.exchange.nodes import Nodes
+from replicated_exchange.exchange.connections.nodes import Nodes
+from replicated_exchange.exchange.status.elections import recent_elections
 
 pytestmark = pytest.mark.embedded
 NODES = "node-1", "node-2", "node-3"

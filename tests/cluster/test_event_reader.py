@@ -16,11 +16,11 @@ from tls_lab import Certificates
 
 from replicated_exchange import native
 from replicated_exchange.cluster import reader as reader_module
-from replicated_exchange.cluster.access import Grant, Role
 from replicated_exchange.cluster.client_port.readers import PIECE_EVENTS, PIECE_RECORDS
 from replicated_exchange.cluster.client_port.slots import SAME_READER_MAX
 from replicated_exchange.cluster.codec import FrameKind, Refusal
 from replicated_exchange.cluster.errors import ClientRefused, NoQuorum, Unreachable
+from replicated_exchange.cluster.members.access import Grant, Role
 from replicated_exchange.cluster.reader import Extent, Position
 from replicated_exchange.cluster.server.tls import client_context
 from replicated_exchange.cluster.storage.event_store import EventStoreError

@@ -12,7 +12,7 @@ from replicated_exchange.cluster.codec import (
 )
 from replicated_exchange.cluster.gaps import ORIGIN_NS, SHARD_NUMBERS, Gap, Gaps
 from replicated_exchange.cluster.interface import AppliedBatch
-from replicated_exchange.cluster.new_history import (
+from replicated_exchange.cluster.replication.new_history import (
     SECOND,
     renumbering,
     term_after_rescue,
@@ -20,7 +20,7 @@ from replicated_exchange.cluster.new_history import (
     term_of_restored_entry,
     unrecorded_loss,
 )
-from replicated_exchange.cluster.replica import Replica
+from replicated_exchange.cluster.replication.replica import Replica
 from replicated_exchange.cluster.service import Loss
 from replicated_exchange.cluster.storage.event_store import EventStore
 from replicated_exchange.cluster.storage.journal import Journal

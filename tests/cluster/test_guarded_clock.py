@@ -4,8 +4,8 @@ from functools import reduce
 
 import pytest
 
-from replicated_exchange.cluster.guarded_clock import GuardedClock
-from replicated_exchange.cluster.long_stops import DAY_NS, LongStops
+from replicated_exchange.cluster.clocks.guarded_clock import GuardedClock
+from replicated_exchange.cluster.clocks.long_stops import DAY_NS, LongStops
 from replicated_exchange.embedded.clock import VirtualClock
 
 SECOND = 10**9

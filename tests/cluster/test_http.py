@@ -17,10 +17,10 @@ from node_process import node_settings
 
 from replicated_exchange.cluster.consensus.member import Consensus
 from replicated_exchange.cluster.machine.timings import Pauses
+from replicated_exchange.cluster.monitoring.status import Condition, Progress, not_ready
 from replicated_exchange.cluster.node.http import NodeHttp
 from replicated_exchange.cluster.node.node import Node
 from replicated_exchange.cluster.settings import Address
-from replicated_exchange.cluster.status import Condition, Progress, not_ready
 from replicated_exchange.embedded.ports import free_base_port, free_port
 from replicated_exchange.exchange.service.replicated import ExchangeService
 from replicated_exchange.harness.deadlines import scaled

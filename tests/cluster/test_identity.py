@@ -5,7 +5,7 @@ import re
 import pytest
 from members import ShortLog, introduction, member
 
-from replicated_exchange.cluster.identity import (
+from replicated_exchange.cluster.members.identity import (
     Identity,
     Introduction,
     PeerMismatch,

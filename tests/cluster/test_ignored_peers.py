@@ -10,8 +10,8 @@ from local_cluster import until
 from members import member
 from node_process import address
 
+from replicated_exchange.cluster.network.transport import PeerNetwork
 from replicated_exchange.cluster.node.node import Node
-from replicated_exchange.cluster.transport import PeerNetwork
 from replicated_exchange.embedded.ports import free_port
 
 MESSAGE = {"type": "campaign_now", "term": 1}

@@ -11,7 +11,6 @@ import uvloop
 from port_lab import port_lab
 from tls_lab import Certificates
 
-from replicated_exchange.cluster import kept_connections
 from replicated_exchange.cluster.codec import (
     TEMPORARY,
     FrameKind,
@@ -20,7 +19,8 @@ from replicated_exchange.cluster.codec import (
     frame,
 )
 from replicated_exchange.cluster.errors import NoQuorum, Unreachable
-from replicated_exchange.cluster.kept_connections import (
+from replicated_exchange.cluster.network import kept_connections
+from replicated_exchange.cluster.network.kept_connections import (
     AGE_S_MAX,
     IDLE_MAX,
     IDLE_S,

@@ -5,9 +5,14 @@ from dataclasses import replace
 import pytest
 
 from replicated_exchange.cluster.codec import ClientFrame, encode_batch, pack, pack_commands, unpack
-from replicated_exchange.cluster.member_view import MemberView, configured_membership
-from replicated_exchange.cluster.membership import Member, Membership, change_command, membership_of
-from replicated_exchange.cluster.replica import Replica
+from replicated_exchange.cluster.members.membership import (
+    Member,
+    Membership,
+    change_command,
+    membership_of,
+)
+from replicated_exchange.cluster.replication.member_view import MemberView, configured_membership
+from replicated_exchange.cluster.replication.replica import Replica
 from replicated_exchange.cluster.settings import Address
 from replicated_exchange.exchange.service.replicated import ExchangeService
 from replicated_exchange.harness.simulation.options import Options, with_members

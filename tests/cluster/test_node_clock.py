@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from replicated_exchange.cluster.clock import NodeClock
+from replicated_exchange.cluster.replication.clock import NodeClock
 
 MS = 1_000_000
 S = 1000 * MS

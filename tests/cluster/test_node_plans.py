@@ -6,15 +6,20 @@ from pathlib import Path
 import pytest
 
 from replicated_exchange.cluster.codec import CodecError
-from replicated_exchange.cluster.directory import (
+from replicated_exchange.cluster.members.membership import Member, Membership
+from replicated_exchange.cluster.network.directory import (
     FILE_NAME,
     Learned,
     NodeDirectory,
     keep_learned,
     read_learned,
 )
-from replicated_exchange.cluster.membership import Member, Membership
-from replicated_exchange.cluster.node_plans import added_member, added_row, planned, without_leavers
+from replicated_exchange.cluster.replication.node_plans import (
+    added_member,
+    added_row,
+    planned,
+    without_leavers,
+)
 from replicated_exchange.harness.simulation.options import Options
 from replicated_exchange.harness.simulation.run import Run, as_it_was
 

@@ -11,7 +11,7 @@ from replicated_exchange.cluster.codec import (
     opening_frame,
 )
 from replicated_exchange.cluster.leader.sequencer import Sequencer
-from replicated_exchange.cluster.replica import CLIENTS_MAX, Replica
+from replicated_exchange.cluster.replication.replica import CLIENTS_MAX, Replica
 from replicated_exchange.exchange.service.replicated import ExchangeService
 from replicated_exchange.oms.events import EventKind
 from replicated_exchange.oms.version import RULES_VERSION

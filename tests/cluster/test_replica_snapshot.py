@@ -7,7 +7,6 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from random_log import OPENING, REFERENCE_DATA, SYMBOLS, RandomLog
 
-from replicated_exchange.cluster import replica as replica_module
 from replicated_exchange.cluster.codec import (
     GRANT,
     IDENTIFY,
@@ -18,8 +17,9 @@ from replicated_exchange.cluster.codec import (
     pack_commands,
     unpack,
 )
-from replicated_exchange.cluster.identity import Identity
-from replicated_exchange.cluster.replica import Replica
+from replicated_exchange.cluster.members.identity import Identity
+from replicated_exchange.cluster.replication import replica as replica_module
+from replicated_exchange.cluster.replication.replica import Replica
 from replicated_exchange.exchange.service.replicated import ExchangeService
 from replicated_exchange.oms.events import EventKind, OperatorActed
 from replicated_exchange.oms.state import sessions

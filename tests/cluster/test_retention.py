@@ -12,7 +12,7 @@ from replicated_exchange.cluster.codec import (
     pack_commands,
     unpack,
 )
-from replicated_exchange.cluster.replica import Replica
+from replicated_exchange.cluster.replication.replica import Replica
 from replicated_exchange.cluster.retention.command_store import CommandStore
 from replicated_exchange.cluster.retention.keeper import fills_disk, superfluous
 from replicated_exchange.cluster.retention.source import entry_without_secrets

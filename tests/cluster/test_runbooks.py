@@ -38,9 +38,9 @@ from replicated_exchange.cluster.storage.disk import RealDisk
 from replicated_exchange.cluster.storage.marker import FILE_NAME as VOTER
 from replicated_exchange.cluster.storage.segment import JournalError
 from replicated_exchange.embedded.commands import Outcome
-from replicated_exchange.exchange.certificates import Issued, issue, save
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.config.settings import client_tls, node_addresses
+from replicated_exchange.exchange.folders.certificates import Issued, issue, save
 from replicated_exchange.exchange.service.replicated import ExchangeService
 from replicated_exchange.gateway.fix.session_layer.store import ProgressFile
 from replicated_exchange.harness.deadlines import scaled

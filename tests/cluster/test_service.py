@@ -12,10 +12,10 @@ from node_process import NODES, node_settings
 from register_service import PUT, Register
 
 from replicated_exchange.cluster.client import ClusterClient, EventBatch
+from replicated_exchange.cluster.client_port.submissions import reader_of
 from replicated_exchange.cluster.codec import CodecError, pack_commands
 from replicated_exchange.cluster.node.node import Node
 from replicated_exchange.cluster.settings import NodeSettings
-from replicated_exchange.cluster.submissions import reader_of
 from replicated_exchange.cluster.tools import admin
 from replicated_exchange.cluster.tools.verify import verify
 from replicated_exchange.embedded.ports import free_base_port

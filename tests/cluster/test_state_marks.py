@@ -11,9 +11,14 @@ from replicated_exchange.cluster.codec import (
     opening_frame,
     pack_commands,
 )
-from replicated_exchange.cluster.hash_points import CHILDREN_MAX, MARKS_MAX, MarkGate, StateHashes
 from replicated_exchange.cluster.machine.forks import ChildFailed
-from replicated_exchange.cluster.replica import Replica, StateMark
+from replicated_exchange.cluster.replication.hash_points import (
+    CHILDREN_MAX,
+    MARKS_MAX,
+    MarkGate,
+    StateHashes,
+)
+from replicated_exchange.cluster.replication.replica import Replica, StateMark
 
 
 def mark(name, client=""):

@@ -8,8 +8,8 @@ from collections import Counter
 import pytest
 
 from replicated_exchange.cluster.codec import TOOL_PREFIX, ClientFrame, array_length, pack_commands
-from replicated_exchange.cluster.replica import ClientRecord
-from replicated_exchange.cluster.traces import (
+from replicated_exchange.cluster.replication.replica import ClientRecord
+from replicated_exchange.cluster.replication.traces import (
     FIRST_SAMPLED,
     NODE_PAGE,
     SAMPLES_KEPT,

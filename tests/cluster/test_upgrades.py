@@ -13,15 +13,15 @@ from replicated_exchange.cluster.codec import (
     pack_commands,
     unpack_commands,
 )
-from replicated_exchange.cluster.identity import PeerMismatch, read_introduction
-from replicated_exchange.cluster.membership import Member, Membership
-from replicated_exchange.cluster.new_history import loss_in
-from replicated_exchange.cluster.replica import Replica
+from replicated_exchange.cluster.members.identity import PeerMismatch, read_introduction
+from replicated_exchange.cluster.members.membership import Member, Membership
+from replicated_exchange.cluster.replication.new_history import loss_in
+from replicated_exchange.cluster.replication.replica import Replica
+from replicated_exchange.cluster.replication.upgrades import TooNew, Upgrades
 from replicated_exchange.cluster.service import Loss
 from replicated_exchange.cluster.settings import Address
 from replicated_exchange.cluster.snapshots import store
 from replicated_exchange.cluster.storage import day_files, segment
-from replicated_exchange.cluster.upgrades import TooNew, Upgrades
 from replicated_exchange.exchange.service.replicated import ExchangeService
 from replicated_exchange.harness.simulation.upgrades import NEXT_RULES, NextRelease
 from replicated_exchange.oms.state.snapshots import snapshot

@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from replicated_exchange.cluster.waits import wait_at_most
+from replicated_exchange.cluster.machine.waits import wait_at_most
 
 
 async def waiting(work):

@@ -13,7 +13,6 @@ import pytest
 from client_port_lab import Client, Lab
 from node_stand_ins import FakeHost
 
-from replicated_exchange.cluster.access import Grant, Role
 from replicated_exchange.cluster.codec import (
     GRANT,
     IDENTIFY,
@@ -24,6 +23,7 @@ from replicated_exchange.cluster.codec import (
     pack,
 )
 from replicated_exchange.cluster.interface import AppliedBatch
+from replicated_exchange.cluster.members.access import Grant, Role
 from replicated_exchange.cluster.node.node import known_queries
 from replicated_exchange.cluster.server.tls import PeerRefused
 from replicated_exchange.exchange.service.replicated import ExchangeService

@@ -8,7 +8,7 @@ from pathlib import Path
 from replicated_exchange.cluster.server.tls import client_context
 from replicated_exchange.cluster.settings import Address, TlsSettings
 from replicated_exchange.embedded.ports import free_port
-from replicated_exchange.exchange.certificates import Issued, issue, make_authority, save
+from replicated_exchange.exchange.folders.certificates import Issued, issue, make_authority, save
 from replicated_exchange.harness.deadlines import scaled
 
 GOOD = ("node-1", "node-2", "node-3", "node-9", "client-fix-1", "client-fix-2", "client-operator")

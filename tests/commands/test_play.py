@@ -17,7 +17,7 @@ from replicated_exchange.backtest import Settings, backtest
 from replicated_exchange.clients.fix_client import FixClient, new_order_single
 from replicated_exchange.exchange.commands import payments
 from replicated_exchange.exchange.config.settings import client_tls, node_addresses
-from replicated_exchange.exchange.node_queries import read_events
+from replicated_exchange.exchange.connections.node_queries import read_events
 from replicated_exchange.harness.local import wait_for
 from replicated_exchange.matching.types import TimeInForce
 from replicated_exchange.oms.events import (

@@ -12,8 +12,8 @@ from support.traders_lab import books, books_trade, open_orders
 from support.verb_process import verb, verb_of
 
 from replicated_exchange.exchange.config.simulated_traders import ACCOUNTS
-from replicated_exchange.exchange.new_folder import SAMPLE_PRICES
-from replicated_exchange.exchange.traders_status import read_status
+from replicated_exchange.exchange.folders.new_folder import SAMPLE_PRICES
+from replicated_exchange.exchange.status.traders_status import read_status
 from replicated_exchange.harness.local import new_local_exchange, wait_for
 
 ENDLESS_HALT = '[[event]]\nkind = "halt"\nat = "0s"\nsymbols = ["INTC"]\nlasts = "1h"\n'

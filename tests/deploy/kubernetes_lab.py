@@ -17,7 +17,7 @@ from typing import Any
 from cryptography.hazmat.primitives import serialization
 from services import installation
 
-from replicated_exchange.exchange.certificates import issue, make_authority, save
+from replicated_exchange.exchange.folders.certificates import issue, make_authority, save
 from replicated_exchange.harness.deadlines import scaled
 
 ROOT = Path(__file__).resolve().parents[2]

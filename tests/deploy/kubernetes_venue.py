@@ -14,7 +14,7 @@ from kubernetes_lab import CHART, ROOT, ControlPlane, until
 
 from replicated_exchange.cluster.machine.build import run_module
 from replicated_exchange.cluster.settings import Address
-from replicated_exchange.exchange.new_folder import write_exchange_folder
+from replicated_exchange.exchange.folders.new_folder import write_exchange_folder
 from replicated_exchange.harness.deadlines import scaled
 from replicated_exchange.harness.machines import EDGE, Machines
 

@@ -20,10 +20,10 @@ from replicated_exchange.clients.fix_client import FixClient
 from replicated_exchange.exchange.cli import cli
 from replicated_exchange.exchange.config.file import load, unicast_addresses
 from replicated_exchange.exchange.config.settings import certificate_names, has_https
-from replicated_exchange.exchange.http_client import get_json, is_ready
-from replicated_exchange.exchange.new_folder import write_exchange_folder
-from replicated_exchange.exchange.pairs import pair_of
-from replicated_exchange.exchange.processes import command_line, find_process
+from replicated_exchange.exchange.connections.http_client import get_json, is_ready
+from replicated_exchange.exchange.connections.pairs import pair_of
+from replicated_exchange.exchange.folders.new_folder import write_exchange_folder
+from replicated_exchange.exchange.machine.processes import command_line, find_process
 from replicated_exchange.harness import machines
 from replicated_exchange.harness.deadlines import scaled
 from replicated_exchange.harness.local import wait_for

@@ -19,8 +19,8 @@ from deploy.configuration import MONITORING
 from replicated_exchange.exchange.config.file import load, parse
 from replicated_exchange.exchange.config.process_table import LISTENERS, PROCESSES, RELAY, WITNESS
 from replicated_exchange.exchange.config.settings import certificate_names
+from replicated_exchange.exchange.folders.new_folder import write_exchange_folder
 from replicated_exchange.exchange.monitoring.files import RULES, targets, watched
-from replicated_exchange.exchange.new_folder import write_exchange_folder
 
 pytestmark = pytest.mark.services
 

@@ -13,7 +13,7 @@ from kubernetes_lab import CHART, ControlPlane, until
 
 from replicated_exchange.exchange.config.file import load
 from replicated_exchange.exchange.config.process_table import FIX
-from replicated_exchange.exchange.new_folder import write_exchange_folder
+from replicated_exchange.exchange.folders.new_folder import write_exchange_folder
 from replicated_exchange.harness.machines import EDGE, Machines
 
 pytestmark = [pytest.mark.services, pytest.mark.long, pytest.mark.xdist_group("kubernetes")]

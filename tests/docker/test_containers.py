@@ -26,10 +26,15 @@ from replicated_exchange.clients.fix_client import new_order_single
 from replicated_exchange.cluster.settings import Address
 from replicated_exchange.cluster.tools import admin
 from replicated_exchange.cluster.tools.admin import Unreachable
+from replicated_exchange.exchange.connections.http_client import (
+    get_json,
+    is_ready,
+    leader_of,
+    node_statuses,
+)
+from replicated_exchange.exchange.folders.journals import read_journals
+from replicated_exchange.exchange.folders.new_folder import SAMPLE_PRICES
 from replicated_exchange.exchange.healthcheck import check
-from replicated_exchange.exchange.http_client import get_json, is_ready, leader_of, node_statuses
-from replicated_exchange.exchange.journals import read_journals
-from replicated_exchange.exchange.new_folder import SAMPLE_PRICES
 from replicated_exchange.harness.deadlines import scaled
 from replicated_exchange.harness.fix_subscriber import FixSubscriber, subscription
 from replicated_exchange.harness.local import LocalExchangeError, wait_for

@@ -33,8 +33,8 @@ from replicated_exchange.exchange.config.process_table import (
     Process,
     ProcessKind,
 )
-from replicated_exchange.exchange.http_client import is_ready, one_ready
-from replicated_exchange.exchange.pairs import not_ready, reasons_of
+from replicated_exchange.exchange.connections.http_client import is_ready, one_ready
+from replicated_exchange.exchange.connections.pairs import not_ready, reasons_of
 from replicated_exchange.harness.fix_subscriber import FixSubscriber, subscription
 from replicated_exchange.harness.local import wait_for
 from replicated_exchange.harness.report import settle

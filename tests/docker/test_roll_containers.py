@@ -18,7 +18,7 @@ from support.next_release import NEXT_RULES
 
 from replicated_exchange.cluster.machine.build import run_module
 from replicated_exchange.cluster.settings import Address
-from replicated_exchange.exchange.new_folder import SAMPLE_PRICES
+from replicated_exchange.exchange.folders.new_folder import SAMPLE_PRICES
 from replicated_exchange.harness.local import wait_for
 from replicated_exchange.harness.report import settle
 from replicated_exchange.harness.trading.reconcile import (

@@ -10,8 +10,8 @@ from containers import Containers, engine_is_there
 from support.traders_lab import books_trade, open_orders
 
 from replicated_exchange.cluster.settings import Address
-from replicated_exchange.exchange.http_client import leader_of, node_statuses
-from replicated_exchange.exchange.new_folder import SAMPLE_PRICES
+from replicated_exchange.exchange.connections.http_client import leader_of, node_statuses
+from replicated_exchange.exchange.folders.new_folder import SAMPLE_PRICES
 from replicated_exchange.harness.local import LocalExchangeError, wait_for
 
 pytestmark = [

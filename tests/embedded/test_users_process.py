@@ -21,8 +21,8 @@ import replicated_exchange
 from replicated_exchange import CommandFailed, Exchange, Trader
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.embedded.commands import Outcome
-from replicated_exchange.exchange import streams
-from replicated_exchange.exchange.command_tree import all_commands
+from replicated_exchange.exchange.command_line.command_tree import all_commands
+from replicated_exchange.exchange.terminal import streams
 from replicated_exchange.harness.deadlines import scaled
 
 pytestmark = pytest.mark.slow

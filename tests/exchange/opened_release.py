@@ -32,13 +32,13 @@ from support.web_lab import Key, WebLab
 from replicated_exchange import native
 from replicated_exchange.cluster.codec import batch_payload
 from replicated_exchange.cluster.machine import system
-from replicated_exchange.cluster.replica import Replica
+from replicated_exchange.cluster.replication.replica import Replica
 from replicated_exchange.cluster.server.http_library import aiohttp, web
 from replicated_exchange.cluster.storage.disk import RealDisk
 from replicated_exchange.cluster.storage.replay import recover
 from replicated_exchange.embedded.host import Host
 from replicated_exchange.exchange.cli import cli
-from replicated_exchange.exchange.http_client import get_json
+from replicated_exchange.exchange.connections.http_client import get_json
 from replicated_exchange.exchange.service.replicated import ExchangeService
 from replicated_exchange.gateway.login.codes import code_at
 from replicated_exchange.harness.capture import capture_of

@@ -9,11 +9,11 @@ from typing import Any
 import pytest
 
 from replicated_exchange.cluster.tools import admin
-from replicated_exchange.exchange import active_rules
-from replicated_exchange.exchange.active_rules import OldProgram, RulesCheck
+from replicated_exchange.exchange.checks import active_rules
+from replicated_exchange.exchange.checks.active_rules import OldProgram, RulesCheck
 from replicated_exchange.exchange.config.file import load
 from replicated_exchange.exchange.config.process_table import FIX
-from replicated_exchange.exchange.new_folder import write_exchange_folder
+from replicated_exchange.exchange.folders.new_folder import write_exchange_folder
 from replicated_exchange.exchange.wiring import running as wiring
 from replicated_exchange.exchange.wiring.failover.waiting import AtActiveSite
 from replicated_exchange.oms.version import RULES_VERSION

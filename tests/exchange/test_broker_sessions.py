@@ -12,8 +12,8 @@ from support.web_lab import web_lab
 
 from replicated_exchange.clients.fix_client import FixClient, new_order_single
 from replicated_exchange.cluster.codec import OPERATE, encode_batch, pack_commands
-from replicated_exchange.cluster.replica import Replica
-from replicated_exchange.cluster.upgrades import TooNew, Upgrades
+from replicated_exchange.cluster.replication.replica import Replica
+from replicated_exchange.cluster.replication.upgrades import TooNew, Upgrades
 from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.file import resolved
 from replicated_exchange.exchange.config.process_table import DROP_COPY

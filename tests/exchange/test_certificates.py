@@ -14,13 +14,13 @@ from click.testing import CliRunner, Result
 from edited_files import set_key
 
 from replicated_exchange.cluster.server.tls import TlsError
-from replicated_exchange.exchange.certificates import check, issue, make_authority, save
 from replicated_exchange.exchange.cli import cli
 from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.file import load
 from replicated_exchange.exchange.config.process_table import FIX, NODE
 from replicated_exchange.exchange.config.settings import tls_settings
-from replicated_exchange.exchange.new_folder import write_exchange_folder
+from replicated_exchange.exchange.folders.certificates import check, issue, make_authority, save
+from replicated_exchange.exchange.folders.new_folder import write_exchange_folder
 from replicated_exchange.exchange.wiring.running import run_process
 
 pytestmark = pytest.mark.slow

@@ -12,7 +12,7 @@ from replicated_exchange.exchange.cli import cli
 from replicated_exchange.exchange.commands import options
 from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.file import load
-from replicated_exchange.exchange.output import config_words
+from replicated_exchange.exchange.terminal.output import config_words
 
 
 @pytest.fixture

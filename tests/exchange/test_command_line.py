@@ -32,14 +32,14 @@ from replicated_exchange.embedded.commands import Outcome
 from replicated_exchange.embedded.ports import free_base_port
 from replicated_exchange.exchange import healthcheck
 from replicated_exchange.exchange.cli import cli
-from replicated_exchange.exchange.command_index import with_new_name
+from replicated_exchange.exchange.command_line.command_index import with_new_name
 from replicated_exchange.exchange.commands.market import tape
 from replicated_exchange.exchange.commands.options import ExitWith
 from replicated_exchange.exchange.config.file import load, reference_data
 from replicated_exchange.exchange.config.settings import feed_settings
 from replicated_exchange.exchange.exit_codes import exit_code_of
-from replicated_exchange.exchange.new_folder import write_exchange_folder
-from replicated_exchange.exchange.processes import pid_path, running_pid
+from replicated_exchange.exchange.folders.new_folder import write_exchange_folder
+from replicated_exchange.exchange.machine.processes import pid_path, running_pid
 from replicated_exchange.harness.deadlines import scaled
 from replicated_exchange.marketdata.message_store import MessageStore
 from replicated_exchange.oms.commands import (

@@ -7,10 +7,10 @@ from pathlib import Path
 
 import pytest
 
-from replicated_exchange.exchange.certificates import check
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.config.settings import AUTHORITY, certificate_names, tls_settings
 from replicated_exchange.exchange.container_certificates import fill
+from replicated_exchange.exchange.folders.certificates import check
 
 PROCESSES = ("node-1", "node-2", "gateway-fix", "gateway-ouch-1", "marketdata")
 

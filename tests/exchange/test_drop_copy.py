@@ -13,7 +13,7 @@ from support.signup_lab import signup_lab
 from replicated_exchange.clients.fix_client import FixClient
 from replicated_exchange.exchange.config.process_table import DROP_COPY
 from replicated_exchange.exchange.config.settings import first_grants
-from replicated_exchange.exchange.http_client import get_json
+from replicated_exchange.exchange.connections.http_client import get_json
 from replicated_exchange.harness.local import wait_for
 from replicated_exchange.oms.events.users import ALL_WEB_SESSIONS
 from replicated_exchange.protocols.fix import FixMessage

@@ -9,7 +9,7 @@ import pytest
 from support.embedded import embedded_exchange
 
 from replicated_exchange.cluster.machine.build import run_module
-from replicated_exchange.exchange.processes import pid_path, running_pid
+from replicated_exchange.exchange.machine.processes import pid_path, running_pid
 from replicated_exchange.harness.local import wait_for
 
 pytestmark = pytest.mark.embedded

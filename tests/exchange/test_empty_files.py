@@ -9,7 +9,7 @@ from support.operations_lab import OperationsLab, operations_lab
 from support.ouch_trader import OuchTrader
 
 from replicated_exchange.clients.fix_client import FixClient
-from replicated_exchange.exchange.http_client import is_ready
+from replicated_exchange.exchange.connections.http_client import is_ready
 from replicated_exchange.harness.local import wait_for
 
 pytestmark = pytest.mark.embedded

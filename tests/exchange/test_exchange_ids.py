@@ -13,11 +13,11 @@ import pytest
 from replicated_exchange.cluster.client import ClusterClient
 from replicated_exchange.cluster.codec import FrameKind, FrameReader, frame, unpack
 from replicated_exchange.cluster.settings import Address
-from replicated_exchange.exchange import exchange_ids
 from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.file import Config, resolved
 from replicated_exchange.exchange.config.process_table import FIX
-from replicated_exchange.exchange.exchange_ids import (
+from replicated_exchange.exchange.folders import exchange_ids
+from replicated_exchange.exchange.folders.exchange_ids import (
     configured_exchange,
     exchange_of_gateway,
     note_exchange_once,

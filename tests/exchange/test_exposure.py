@@ -13,7 +13,7 @@ from replicated_exchange.exchange.config.exposure import Unsafe, check_exposure,
 from replicated_exchange.exchange.config.file import Config, load, parse
 from replicated_exchange.exchange.config.process_table import DROP_COPY
 from replicated_exchange.exchange.config.settings import certificate_names
-from replicated_exchange.exchange.new_folder import write_exchange_folder
+from replicated_exchange.exchange.folders.new_folder import write_exchange_folder
 from replicated_exchange.exchange.supervision import supervisor
 from replicated_exchange.exchange.wiring import running as wiring
 

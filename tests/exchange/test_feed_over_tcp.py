@@ -17,7 +17,7 @@ from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.exposure import findings
 from replicated_exchange.exchange.config.file import Config, parse
 from replicated_exchange.exchange.config.settings import marketdata_settings
-from replicated_exchange.exchange.http_client import get_json, is_ready
+from replicated_exchange.exchange.connections.http_client import get_json, is_ready
 from replicated_exchange.harness.capture import capture_of
 from replicated_exchange.harness.deadlines import scaled
 from replicated_exchange.harness.local import WITH_ITCH, wait_for

@@ -18,8 +18,8 @@ from replicated_exchange.exchange.config.file import load, parse, reference_data
 from replicated_exchange.exchange.config.risk import ledger_command, margin_commands
 from replicated_exchange.exchange.config.text_file import first_line
 from replicated_exchange.exchange.config.warnings import exchange_warnings
-from replicated_exchange.exchange.new_folder import write_exchange_folder
-from replicated_exchange.exchange.operators import operator_text
+from replicated_exchange.exchange.folders.new_folder import write_exchange_folder
+from replicated_exchange.exchange.folders.operators import operator_text
 from replicated_exchange.play.members import Wishes, _read_passwords
 
 CLIENTS = {

@@ -15,10 +15,10 @@ import pytest
 from click.testing import CliRunner
 
 from replicated_exchange.embedded.ports import free_base_port
-from replicated_exchange.exchange import command_index, command_reference
 from replicated_exchange.exchange.cli import cli
-from replicated_exchange.exchange.command_tree import all_commands
-from replicated_exchange.exchange.new_folder import write_exchange_folder
+from replicated_exchange.exchange.command_line import command_index, command_reference
+from replicated_exchange.exchange.command_line.command_tree import all_commands
+from replicated_exchange.exchange.folders.new_folder import write_exchange_folder
 
 
 def output(*words: str) -> str:
@@ -28,7 +28,7 @@ def output(*words: str) -> str:
 def test_the_generated_files_are_up_to_date():
     for path, text in command_reference.files().items():
         assert path.read_text() == text, (
-            "run: python -m replicated_exchange.exchange.command_reference"
+            "run: python -m replicated_exchange.exchange.command_line.command_reference"
         )
 
 

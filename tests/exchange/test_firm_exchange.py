@@ -14,10 +14,10 @@ from support.web_lab import Key, WebLab, web_lab
 from replicated_exchange.clients.fix_client import FixClient, FixClientError, new_order_single
 from replicated_exchange.clients.ouch_client import LoginRejected, OuchClient
 from replicated_exchange.cluster.tools import admin
+from replicated_exchange.exchange.checks.stored_configuration import held_on_this_machine
 from replicated_exchange.exchange.config.differences import differences
 from replicated_exchange.exchange.config.file import load
 from replicated_exchange.exchange.config.settings import client_tls, node_addresses
-from replicated_exchange.exchange.stored_configuration import held_on_this_machine
 from replicated_exchange.harness.deadlines import strict
 from replicated_exchange.harness.local import wait_for
 from replicated_exchange.oms.events.users import TO_WEB_GATEWAYS

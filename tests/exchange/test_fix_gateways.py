@@ -17,8 +17,8 @@ from replicated_exchange.clients.ouch_client import OuchClient
 from replicated_exchange.embedded.ports import free_base_port
 from replicated_exchange.exchange.config.file import load
 from replicated_exchange.exchange.config.sections import Addresses
-from replicated_exchange.exchange.http_client import get_json, is_ready
-from replicated_exchange.exchange.new_folder import write_exchange_folder
+from replicated_exchange.exchange.connections.http_client import get_json, is_ready
+from replicated_exchange.exchange.folders.new_folder import write_exchange_folder
 from replicated_exchange.harness.local import wait_for
 from replicated_exchange.harness.trading.ledger import Ledger
 

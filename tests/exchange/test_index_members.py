@@ -6,7 +6,7 @@ import click
 import pytest
 
 from replicated_exchange.exchange.config.errors import ConfigError
-from replicated_exchange.exchange.index_members import row_of_word, rows_of_file
+from replicated_exchange.exchange.input_files.index_members import row_of_word, rows_of_file
 
 BOTH = [("AAPL", 5_000_000, 8_550), ("BRK.B", 1_200, 10_000)]
 

@@ -14,7 +14,7 @@ from support.embedded import embedded_exchange
 
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.commands.strategy_files import symbols_of
-from replicated_exchange.exchange.command_tree import all_commands
+from replicated_exchange.exchange.command_line.command_tree import all_commands
 from replicated_exchange.exchange.commands import dates
 from replicated_exchange.exchange.commands.amounts import amount_of, price_of
 from replicated_exchange.exchange.commands.parameters import takes_separators

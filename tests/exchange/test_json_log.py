@@ -7,7 +7,7 @@ import logging
 
 import pytest
 
-from replicated_exchange.exchange import log
+from replicated_exchange.exchange.machine import log
 
 
 def logged(tmp_path, message, *arguments, error=None):

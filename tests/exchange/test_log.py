@@ -20,10 +20,10 @@ from replicated_exchange.clients.fix_client import FixClient
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.server.limited_log import LimitedLog
 from replicated_exchange.embedded.ports import free_base_port
-from replicated_exchange.exchange import log
 from replicated_exchange.exchange.config.file import load
-from replicated_exchange.exchange.new_folder import write_exchange_folder
-from replicated_exchange.exchange.processes import command_line, find_process
+from replicated_exchange.exchange.folders.new_folder import write_exchange_folder
+from replicated_exchange.exchange.machine import log
+from replicated_exchange.exchange.machine.processes import command_line, find_process
 from replicated_exchange.harness.local import SeparateExchange, local_exchange, wait_for
 from replicated_exchange.harness.report import settle
 from replicated_exchange.harness.trading.ledger import Ledger

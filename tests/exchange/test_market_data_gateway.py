@@ -8,7 +8,7 @@ import pytest
 from support.embedded import embedded_exchange
 
 from replicated_exchange.exchange.config.file import load
-from replicated_exchange.exchange.http_client import get_json, get_text, is_ready
+from replicated_exchange.exchange.connections.http_client import get_json, get_text, is_ready
 from replicated_exchange.harness.fix_subscriber import FixSubscriber, subscription
 from replicated_exchange.harness.local import WITH_FIX_MARKET_DATA, wait_for
 from replicated_exchange.harness.report import settle

@@ -10,7 +10,7 @@ from click.testing import CliRunner
 
 from replicated_exchange.cluster.tools import admin
 from replicated_exchange.exchange.cli import cli
-from replicated_exchange.exchange.new_folder import write_exchange_folder
+from replicated_exchange.exchange.folders.new_folder import write_exchange_folder
 from replicated_exchange.oms.queries.market_status import market_status
 from replicated_exchange.oms.state_machine import ExchangeStateMachine
 

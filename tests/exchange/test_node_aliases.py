@@ -8,7 +8,7 @@ from click.testing import CliRunner
 
 from replicated_exchange.exchange.commands import status
 from replicated_exchange.exchange.commands.options import cli
-from replicated_exchange.exchange.new_folder import write_exchange_folder
+from replicated_exchange.exchange.folders.new_folder import write_exchange_folder
 
 
 def test_status_lists_each_node_once_and_names_the_address(tmp_path, monkeypatch):

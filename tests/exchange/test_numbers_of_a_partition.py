@@ -12,7 +12,7 @@ from replicated_exchange.cluster.codec import Refusal
 from replicated_exchange.cluster.errors import ClientRefused
 from replicated_exchange.cluster.reader import EventReader, Position
 from replicated_exchange.exchange.config import settings
-from replicated_exchange.exchange.http_client import get_json
+from replicated_exchange.exchange.connections.http_client import get_json
 from replicated_exchange.gateway.web.alpaca.ids import version_of
 from replicated_exchange.harness.local import WITH_POST_TRADE, wait_for
 from replicated_exchange.harness.trading.ledger import Ledger

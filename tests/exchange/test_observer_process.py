@@ -21,9 +21,9 @@ from replicated_exchange.clients.fix_client import FixClient
 from replicated_exchange.cluster.reader import EventReader, Position
 from replicated_exchange.cluster.tools import admin
 from replicated_exchange.exchange.config.settings import client_tls, node_addresses
+from replicated_exchange.exchange.connections.http_client import get_text, is_ready
 from replicated_exchange.exchange.doctor import peers
 from replicated_exchange.exchange.doctor.machine import Machine
-from replicated_exchange.exchange.http_client import get_text, is_ready
 from replicated_exchange.exchange.top import panels
 from replicated_exchange.exchange.top.monitor import Monitor
 from replicated_exchange.harness.deadlines import scaled

@@ -10,7 +10,7 @@ from support.old_exchange import WITH_PAGES, delete_events, next_day, old_exchan
 from support.ouch_trader import OuchTrader, trade
 
 from replicated_exchange.exchange.config.file import load
-from replicated_exchange.exchange.http_client import get_json
+from replicated_exchange.exchange.connections.http_client import get_json
 from replicated_exchange.harness.local import wait_for
 
 pytestmark = pytest.mark.embedded

@@ -14,13 +14,13 @@ from support.spare_lab import COPIES, GATEWAYS, NODES, SpareLab, spare_lab
 
 from replicated_exchange import Exchange
 from replicated_exchange.cluster.spares import IS_READY, RAN_ALONE, WAITS
-from replicated_exchange.exchange import pairs
 from replicated_exchange.exchange.config.exposure import findings
 from replicated_exchange.exchange.config.file import load
+from replicated_exchange.exchange.connections import pairs
 from replicated_exchange.exchange.doctor import spares
 from replicated_exchange.exchange.doctor.machine import Machine
-from replicated_exchange.exchange.new_folder import write_exchange_folder
-from replicated_exchange.exchange.processes import _has_verb, find_process
+from replicated_exchange.exchange.folders.new_folder import write_exchange_folder
+from replicated_exchange.exchange.machine.processes import _has_verb, find_process
 from replicated_exchange.exchange.roll import steps
 from replicated_exchange.exchange.roll.kubernetes import Kubernetes
 from replicated_exchange.exchange.roll.platform import CommandFailed, RollStopped, roll

@@ -9,9 +9,9 @@ from typing import Any
 
 import pytest
 
-from replicated_exchange.exchange import exchange_ids
 from replicated_exchange.exchange.cli import main
-from replicated_exchange.exchange.new_folder import write_exchange_folder
+from replicated_exchange.exchange.folders import exchange_ids
+from replicated_exchange.exchange.folders.new_folder import write_exchange_folder
 
 
 @pytest.mark.parametrize("words", [("backup", "copy"), ("verify", "data"), ("replay", "data")])

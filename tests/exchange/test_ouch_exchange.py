@@ -12,11 +12,11 @@ from support.ouch_trader import OuchTrader
 
 from replicated_exchange.clients.ouch_client import OuchClient
 from replicated_exchange.cluster.codec import batch_payload
-from replicated_exchange.cluster.replica import Replica
+from replicated_exchange.cluster.replication.replica import Replica
 from replicated_exchange.cluster.storage.disk import RealDisk
 from replicated_exchange.cluster.storage.replay import recover
-from replicated_exchange.exchange.http_client import get_json
-from replicated_exchange.exchange.journals import read_journals
+from replicated_exchange.exchange.connections.http_client import get_json
+from replicated_exchange.exchange.folders.journals import read_journals
 from replicated_exchange.exchange.service.replicated import ExchangeService
 from replicated_exchange.gateway.ouch.outbound import Outbound
 from replicated_exchange.harness.local import wait_for

@@ -11,8 +11,8 @@ from zoneinfo import ZoneInfo
 import pytest
 
 from replicated_exchange import Exchange
-from replicated_exchange.exchange.command_tree import all_commands
-from replicated_exchange.exchange.table_style import styled
+from replicated_exchange.exchange.command_line.command_tree import all_commands
+from replicated_exchange.exchange.terminal.table_style import styled
 
 HERE = Path(__file__).parent
 LINES = (HERE / "tour.commands").read_text().splitlines()

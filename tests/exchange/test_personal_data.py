@@ -9,7 +9,7 @@ import pytest
 
 from replicated_exchange.cluster.errors import Unreachable
 from replicated_exchange.exchange.backups.contents import verify_all
-from replicated_exchange.exchange.personal_data import (
+from replicated_exchange.exchange.folders.personal_data import (
     KEYS,
     RECORDS,
     PersonalData,

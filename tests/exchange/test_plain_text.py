@@ -9,8 +9,8 @@ import pytest
 
 from replicated_exchange.cluster import codec
 from replicated_exchange.cluster.server import plain_text
-from replicated_exchange.exchange.log import UtcFormatter
-from replicated_exchange.exchange.output import print_table
+from replicated_exchange.exchange.machine.log import UtcFormatter
+from replicated_exchange.exchange.terminal.output import print_table
 
 HOSTILE = "\x1b[2J\x1b]0;title\x07[/red] [bold]x[/bold]\r\nnode 1 leads\u202e"
 

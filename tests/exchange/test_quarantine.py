@@ -20,8 +20,8 @@ from replicated_exchange.clients.fix_client import new_order_single
 from replicated_exchange.clients.ouch_client import OuchClient
 from replicated_exchange.cluster.errors import RUNBOOK, EntryFailed
 from replicated_exchange.cluster.machine import system
-from replicated_exchange.exchange.failed_nodes import rehearsal_of
-from replicated_exchange.exchange.http_client import get_text
+from replicated_exchange.exchange.connections.http_client import get_text
+from replicated_exchange.exchange.status.failed_nodes import rehearsal_of
 from replicated_exchange.harness.local import (
     WITH_OBSERVER,
     WITH_POST_TRADE,

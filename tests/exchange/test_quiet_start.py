@@ -11,10 +11,10 @@ import pytest
 from support.embedded import new_embedded_exchange, started
 
 from replicated_exchange.cluster.server.lasting import LASTS_S
-from replicated_exchange.exchange import pairs
 from replicated_exchange.exchange.config.exposure import findings
 from replicated_exchange.exchange.config.file import Config, load
 from replicated_exchange.exchange.config.warnings import exchange_warnings
+from replicated_exchange.exchange.connections import pairs
 from replicated_exchange.harness.local import new_local_exchange, wait_for
 
 ROOT = Path(__file__).resolve().parents[2]

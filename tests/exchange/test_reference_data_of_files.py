@@ -32,7 +32,7 @@ from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.file import Config, load, parse, reference_data
 from replicated_exchange.exchange.config.settings import node_settings, trading_days
 from replicated_exchange.exchange.config.warnings import exchange_warnings
-from replicated_exchange.exchange.new_folder import write_exchange_folder
+from replicated_exchange.exchange.folders.new_folder import write_exchange_folder
 from replicated_exchange.harness.deadlines import scaled
 from replicated_exchange.marketdata.feed import ItchFeed
 from replicated_exchange.oms.commands import ClockTick, Command, CommandKind, LoadReferenceData

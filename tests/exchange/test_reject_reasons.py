@@ -5,7 +5,7 @@ from enum import IntEnum
 import pytest
 from support.markdown import ROOT
 
-from replicated_exchange.exchange.reject_reasons import explanations, reference_page
+from replicated_exchange.exchange.command_line.reject_reasons import explanations, reference_page
 from replicated_exchange.gateway.web.refusals import rejected
 from replicated_exchange.oms.events import OrderRejected, RejectReason
 

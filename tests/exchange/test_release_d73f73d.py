@@ -43,8 +43,8 @@ from replicated_exchange.cluster.machine.build import run_module
 from replicated_exchange.cluster.reader import EventReader
 from replicated_exchange.cluster.server.http_library import aiohttp
 from replicated_exchange.exchange.config.settings import node_addresses
-from replicated_exchange.exchange.http_client import get_json
-from replicated_exchange.exchange.node_queries import read_events
+from replicated_exchange.exchange.connections.http_client import get_json
+from replicated_exchange.exchange.connections.node_queries import read_events
 from replicated_exchange.gateway.ouch.trading_days import session_of_day
 from replicated_exchange.harness.capture import capture_of
 from replicated_exchange.harness.deadlines import scaled

@@ -21,7 +21,7 @@ from support.old_exchange import delete_events
 from support.web_lab import Key, WebLab
 
 from replicated_exchange.cluster.server.http_library import aiohttp
-from replicated_exchange.exchange.http_client import is_ready
+from replicated_exchange.exchange.connections.http_client import is_ready
 from replicated_exchange.harness.local import wait_for
 
 GATEWAY = "gateway-web-1"

@@ -7,8 +7,8 @@ import click
 import pytest
 from released_commands import PARTS, RECORD, follow_the_guides
 
-from replicated_exchange.exchange.command_index import with_new_name
-from replicated_exchange.exchange.command_tree import all_commands
+from replicated_exchange.exchange.command_line.command_index import with_new_name
+from replicated_exchange.exchange.command_line.command_tree import all_commands
 
 RECORDED = json.loads(RECORD.read_text())
 

@@ -22,11 +22,11 @@ from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.tools.admin import state_hash
 from replicated_exchange.embedded.fibers import in_fiber
 from replicated_exchange.exchange.backups.manifest import damaged_files, load_state, read_manifest
+from replicated_exchange.exchange.checks.stored_configuration import held_on_this_machine
 from replicated_exchange.exchange.config.differences import differences
 from replicated_exchange.exchange.config.settings import node_addresses
-from replicated_exchange.exchange.exchange_ids import configured_exchange, running_exchanges
-from replicated_exchange.exchange.http_client import get_json
-from replicated_exchange.exchange.stored_configuration import held_on_this_machine
+from replicated_exchange.exchange.connections.http_client import get_json
+from replicated_exchange.exchange.folders.exchange_ids import configured_exchange, running_exchanges
 from replicated_exchange.harness.deadlines import scaled
 from replicated_exchange.harness.local import LocalExchange, wait_for
 from replicated_exchange.protocols.fix import FixMessage

@@ -34,8 +34,8 @@ from replicated_exchange.exchange.commands.cluster import upgrade
 from replicated_exchange.exchange.commands.options import ExitWith, cli
 from replicated_exchange.exchange.config.file import Config, load
 from replicated_exchange.exchange.config.process_table import NODE
-from replicated_exchange.exchange.http_client import is_ready
-from replicated_exchange.exchange.new_folder import write_exchange_folder
+from replicated_exchange.exchange.connections.http_client import is_ready
+from replicated_exchange.exchange.folders.new_folder import write_exchange_folder
 from replicated_exchange.exchange.roll import control, hosts, steps
 from replicated_exchange.exchange.roll.platform import RollInterrupted, RollStopped, output_of, roll
 from replicated_exchange.exchange.service.replicated import ExchangeService
@@ -297,7 +297,7 @@ def test_an_upgrade_under_load_loses_and_doubles_nothing(tmp_path, capsys, monke
     def read_with_the_next_release(folders: list[Path]) -> Any:
         code = (
             "import pathlib, pickle, sys;"
-            "from replicated_exchange.exchange.journals import read_journals;"
+            "from replicated_exchange.exchange.folders.journals import read_journals;"
             "pickle.dump(read_journals([*map(pathlib.Path, sys.argv[1:])]), sys.stdout.buffer)"
         )
         line = [sys.executable, "-c", code, *folders]

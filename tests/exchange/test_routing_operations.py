@@ -11,8 +11,8 @@ from support.lost_history import reopened
 from support.router_stand_in import children_after
 from support.web_lab import web_lab
 
-from replicated_exchange.exchange.certificates import make_certificates
 from replicated_exchange.exchange.commands import payments
+from replicated_exchange.exchange.folders.certificates import make_certificates
 from replicated_exchange.harness.local import WITH_FIX_MARKET_DATA, WITH_ROUTER, wait_for
 from replicated_exchange.oms.commands import CommandKind as Kind
 from replicated_exchange.oms.events.routing import OF_THE_ROUTER

@@ -22,8 +22,8 @@ from replicated_exchange.clients.ouch_client import OuchClient
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.embedded.ports import free_base_port
 from replicated_exchange.exchange.commands.options import cli
-from replicated_exchange.exchange.http_client import get_text
-from replicated_exchange.exchange.new_folder import write_exchange_folder
+from replicated_exchange.exchange.connections.http_client import get_text
+from replicated_exchange.exchange.folders.new_folder import write_exchange_folder
 from replicated_exchange.exchange.tracing.collector import Collector
 from replicated_exchange.exchange.tracing.spans import Trace
 from replicated_exchange.harness.local import wait_for

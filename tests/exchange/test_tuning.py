@@ -26,10 +26,10 @@ from replicated_exchange.exchange.config.file import load, parse
 from replicated_exchange.exchange.config.tuning import Tuning, ranges_text, read_ranges
 from replicated_exchange.exchange.doctor.examination import examine
 from replicated_exchange.exchange.doctor.machine import Machine
-from replicated_exchange.exchange.new_folder import write_exchange_folder
-from replicated_exchange.exchange.processes import find_process, has_started
+from replicated_exchange.exchange.folders.new_folder import write_exchange_folder
+from replicated_exchange.exchange.machine.processes import find_process, has_started
+from replicated_exchange.exchange.machine.tuning import environment_of, use_cores
 from replicated_exchange.exchange.supervision.supervisor import next_pause_s
-from replicated_exchange.exchange.tuning import environment_of, use_cores
 from replicated_exchange.harness.deadlines import scaled
 from replicated_exchange.harness.local import new_local_exchange, wait_for
 

@@ -16,7 +16,7 @@ from replicated_exchange.cluster.client_port import port
 from replicated_exchange.cluster.tools import admin
 from replicated_exchange.exchange.config.process_table import DROP_COPY, FIX, OUCH, WEB
 from replicated_exchange.exchange.config.settings import client_tls, node_addresses
-from replicated_exchange.exchange.http_client import _get, get_json
+from replicated_exchange.exchange.connections.http_client import _get, get_json
 from replicated_exchange.gateway import reload
 from replicated_exchange.gateway.fix.session_layer.store import StoreError
 from replicated_exchange.gateway.fix.waiting_positions import WaitingPositions

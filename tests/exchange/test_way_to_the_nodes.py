@@ -1,4 +1,4 @@
-"""exchange/nodes.py chooses the addresses, the name and the certificate of a caller."""
+"""exchange/connections/nodes.py chooses the addresses, the name and the certificate of a caller."""
 
 import re
 
@@ -7,8 +7,8 @@ from support.layout import ROOT
 from replicated_exchange.exchange.config import settings
 from replicated_exchange.exchange.config.file import load
 from replicated_exchange.exchange.config.process_table import RELAY
-from replicated_exchange.exchange.new_folder import write_exchange_folder
-from replicated_exchange.exchange.nodes import Nodes
+from replicated_exchange.exchange.connections.nodes import Nodes
+from replicated_exchange.exchange.folders.new_folder import write_exchange_folder
 
 
 def test_a_process_shows_its_own_certificate_at_every_partition(tmp_path, monkeypatch):

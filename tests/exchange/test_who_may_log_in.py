@@ -29,7 +29,7 @@ from replicated_exchange.cluster.settings import Address
 from replicated_exchange.cluster.tools.admin import tool_name
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.config.settings import client_tls, node_addresses
-from replicated_exchange.exchange.node_queries import read_events
+from replicated_exchange.exchange.connections.node_queries import read_events
 from replicated_exchange.harness.deadlines import scaled
 from replicated_exchange.harness.local import wait_for
 from replicated_exchange.oms.events import EventKind

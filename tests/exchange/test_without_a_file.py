@@ -12,10 +12,10 @@ import pytest
 from click.testing import CliRunner, Result
 
 from replicated_exchange.cluster.tools import admin
-from replicated_exchange.exchange import exchange_ids
 from replicated_exchange.exchange.cli import cli
 from replicated_exchange.exchange.commands.options import ExitWith
-from replicated_exchange.exchange.new_folder import write_exchange_folder
+from replicated_exchange.exchange.folders import exchange_ids
+from replicated_exchange.exchange.folders.new_folder import write_exchange_folder
 from replicated_exchange.exchange.supervision import supervisor
 
 

@@ -19,11 +19,11 @@ from replicated_exchange.clients.fix_client import FixClient, new_order_single
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.tools import admin
 from replicated_exchange.cluster.tools.admin import state_hash
+from replicated_exchange.exchange.checks.machine_clock import guard_command
 from replicated_exchange.exchange.cli import cli
 from replicated_exchange.exchange.commands import run
 from replicated_exchange.exchange.config.settings import node_addresses
-from replicated_exchange.exchange.http_client import get_text
-from replicated_exchange.exchange.machine_clock import guard_command
+from replicated_exchange.exchange.connections.http_client import get_text
 from replicated_exchange.harness.local import WITH_POST_TRADE, wait_for
 from replicated_exchange.harness.trading.ledger import Ledger
 from replicated_exchange.protocols.fix import FixMessage, format_utc_timestamp
@@ -173,7 +173,7 @@ async def test_a_jump_of_all_clocks_does_no_harm_although_processes_restart(tmp_
 async def test_a_night_in_a_paused_machine_and_a_stop_of_a_month_need_no_operator(
     tmp_path, monkeypatch
 ):
-    monkeypatch.setattr("replicated_exchange.cluster.guarded_clock.WAIT_NS", 7 * 10**9)
+    monkeypatch.setattr("replicated_exchange.cluster.clocks.guarded_clock.WAIT_NS", 7 * 10**9)
     async with embedded_exchange(tmp_path) as exchange:
         step(exchange, 9 * HOUR)
         await asyncio.sleep(15)

@@ -26,7 +26,7 @@ from support.fake_cluster import START_NS, FakeCluster
 
 from replicated_exchange import native
 from replicated_exchange.cluster.client import ConnectionState
-from replicated_exchange.cluster.traces import ClientTrace
+from replicated_exchange.cluster.replication.traces import ClientTrace
 from replicated_exchange.gateway.fix.connection import Connection
 from replicated_exchange.gateway.fix.drop_copy import DropCopy
 from replicated_exchange.gateway.fix.order_entry import OrderEntry

@@ -15,7 +15,7 @@ from ouch_socket import new_cluster, running_gateway
 from support.fake_cluster import FakeCluster
 
 from replicated_exchange.cluster.machine import system
-from replicated_exchange.exchange.http_client import tell_gateway
+from replicated_exchange.exchange.connections.http_client import tell_gateway
 from replicated_exchange.gateway.control import FILE_NAME, Control, Refused, short_name
 from replicated_exchange.gateway.fix.server import FixGateway
 

@@ -12,7 +12,7 @@ from support.web_lab import web_lab
 
 from replicated_exchange.clients.fix_client import order_cancel_request
 from replicated_exchange.cluster.server.disk_reserve import MOST_BYTES, DiskReserve
-from replicated_exchange.exchange.http_client import get_text
+from replicated_exchange.exchange.connections.http_client import get_text
 from replicated_exchange.harness.local import WITH_WEB, wait_for
 from replicated_exchange.protocols.ouch50_messages import CancelOrder, EnterOrder
 

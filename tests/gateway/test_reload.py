@@ -18,7 +18,7 @@ from support.fake_cluster import FakeCluster
 from replicated_exchange.clients.fix_client import FixClient, FixClientError
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.server.admission.passwords import hash_password
-from replicated_exchange.exchange.http_client import reload_gateway
+from replicated_exchange.exchange.connections.http_client import reload_gateway
 from replicated_exchange.gateway.control import Refused
 from replicated_exchange.gateway.fix.server import FixGateway, Purpose
 from replicated_exchange.gateway.fix.session_layer.settings import FixSessionSettings

@@ -23,7 +23,7 @@ from replicated_exchange.clients.ouch_client import OuchClient
 from replicated_exchange.cluster.interface import AppliedBatch, NodeRole
 from replicated_exchange.cluster.settings import Address
 from replicated_exchange.exchange.config.settings import line_settings
-from replicated_exchange.exchange.http_client import get_json
+from replicated_exchange.exchange.connections.http_client import get_json
 from replicated_exchange.harness.capture import FeedCapture, capture_of
 from replicated_exchange.harness.deadlines import scaled
 from replicated_exchange.harness.local import WITH_ITCH, LocalExchange, new_local_exchange, wait_for

@@ -17,8 +17,8 @@ from fix_trial import Trial
 from fix_venue import Venue
 from fix_wire import TLS_NAME
 
-from replicated_exchange.exchange.certificates import make_certificates
 from replicated_exchange.exchange.config.settings import AUTHORITY
+from replicated_exchange.exchange.folders.certificates import make_certificates
 
 JUDGES = ("itch", "meatpy", "nasdaq_protocols")
 

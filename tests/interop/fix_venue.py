@@ -15,7 +15,7 @@ from fix_wire import Wire
 
 from replicated_exchange.embedded.ports import free_base_port
 from replicated_exchange.exchange.config import file as configuration
-from replicated_exchange.exchange.new_folder import write_exchange_folder
+from replicated_exchange.exchange.folders.new_folder import write_exchange_folder
 from replicated_exchange.harness.local import LocalExchange
 
 USERNAME, PASSWORD = "trader1", "open sesame"

@@ -20,7 +20,7 @@ from meatpy.itch50 import ITCH50MessageReader
 from meatpy_books import TheirBooks
 from support.web_lab import Key, WebLab, web_lab
 
-from replicated_exchange.exchange.http_client import get_json
+from replicated_exchange.exchange.connections.http_client import get_json
 from replicated_exchange.harness.local import WITH_POST_TRADE, wait_for
 from replicated_exchange.harness.report import settle
 from replicated_exchange.harness.trading.traders import Trader

@@ -12,8 +12,8 @@ from fix_requests import BUY, IOC, LIMIT, SELL, VERSIONS
 from fix_venue import Venue
 from fix_wire import with_field
 
-from replicated_exchange.exchange.certificates import make_certificates
 from replicated_exchange.exchange.config.settings import AUTHORITY
+from replicated_exchange.exchange.folders.certificates import make_certificates
 from replicated_exchange.harness.local import wait_for
 
 pytestmark = pytest.mark.interop

@@ -14,7 +14,7 @@ from fix_quickfix import LONGEST_S, VERSIONS, QuickFix
 from bench.peers.jvm import java_line
 from bench.peers.replicator import NotInstalled
 from replicated_exchange.exchange.config.settings import line_settings
-from replicated_exchange.exchange.http_client import get_json
+from replicated_exchange.exchange.connections.http_client import get_json
 from replicated_exchange.harness.deadlines import scaled
 from replicated_exchange.harness.fix_subscriber import Replicas
 from replicated_exchange.harness.local import WITH_FIX_MARKET_DATA, local_exchange, wait_for

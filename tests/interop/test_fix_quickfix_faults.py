@@ -13,7 +13,7 @@ from fix_requests import BUY, DAY, IOC, SELL, new_order
 from fix_trial import Trial
 from fix_venue import Venue
 
-from replicated_exchange.exchange.journals import read_journals
+from replicated_exchange.exchange.folders.journals import read_journals
 from replicated_exchange.harness.local import wait_for
 
 pytestmark = [pytest.mark.interop, pytest.mark.slow]

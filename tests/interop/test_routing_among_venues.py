@@ -23,7 +23,7 @@ from replicated_exchange.cluster.machine.build import run_module
 from replicated_exchange.cluster.tools import admin
 from replicated_exchange.embedded.ports import free_port
 from replicated_exchange.exchange.config.settings import client_tls, node_addresses
-from replicated_exchange.exchange.node_queries import read_events
+from replicated_exchange.exchange.connections.node_queries import read_events
 from replicated_exchange.harness.local import (
     WITH_FIX_MARKET_DATA,
     WITH_ROUTER,

@@ -14,8 +14,8 @@ from replicated_exchange.exchange.config.file import Config, load, reference_dat
 from replicated_exchange.exchange.config.members import AccountSection
 from replicated_exchange.exchange.config.settings import ouch_gateway_settings
 from replicated_exchange.exchange.config.simulated_traders import PASSWORD_FILE, SESSIONS
-from replicated_exchange.exchange.new_folder import write_exchange_folder
-from replicated_exchange.exchange.traders_status import guard_of
+from replicated_exchange.exchange.folders.new_folder import write_exchange_folder
+from replicated_exchange.exchange.status.traders_status import guard_of
 from replicated_exchange.market.floor import Agent, Floor
 from replicated_exchange.market.live.blotter import WINDOW, Blotter, CannotTrade
 from replicated_exchange.market.live.desk import Character, Desk, Listing, Tick

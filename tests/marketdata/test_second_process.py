@@ -16,7 +16,7 @@ from replicated_exchange.cluster.settings import Address
 from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.file import resolved
 from replicated_exchange.exchange.config.settings import marketdata_settings
-from replicated_exchange.exchange.http_client import one_ready
+from replicated_exchange.exchange.connections.http_client import one_ready
 from replicated_exchange.gateway.http.errors import ApiError
 from replicated_exchange.gateway.web.market_data import MarketData
 from replicated_exchange.marketdata.glimpse_client import GlimpseError, fetch_snapshot

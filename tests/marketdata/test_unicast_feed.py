@@ -29,7 +29,7 @@ from replicated_exchange.exchange.config.settings import (
     lines_of,
     marketdata_settings,
 )
-from replicated_exchange.exchange.http_client import get_text, is_ready
+from replicated_exchange.exchange.connections.http_client import get_text, is_ready
 from replicated_exchange.harness.capture import capture_of
 from replicated_exchange.harness.deadlines import scaled
 from replicated_exchange.harness.local import wait_for

@@ -27,11 +27,11 @@ from sample_commands import SAMPLES
 from support.twins import python_only
 
 from replicated_exchange import native, oms
+from replicated_exchange.cluster.client_port.submissions import reader_of
 from replicated_exchange.cluster.codec import OPERATE, ClientFrame, CodecError, encode_batch, pack
-from replicated_exchange.cluster.replica import Replica
+from replicated_exchange.cluster.replication.replica import Replica
 from replicated_exchange.cluster.snapshots.maker import snapshot_bytes
 from replicated_exchange.cluster.snapshots.store import decode_snapshot, restore
-from replicated_exchange.cluster.submissions import reader_of
 from replicated_exchange.exchange.service.replicated import ExchangeService
 from replicated_exchange.marketdata.feed import ItchFeed
 from replicated_exchange.oms.commands import CommandKind as Kind

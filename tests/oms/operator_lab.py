@@ -10,7 +10,7 @@ from replicated_exchange.cluster.codec import (
     pack_commands,
     unpack_commands,
 )
-from replicated_exchange.cluster.replica import Replica
+from replicated_exchange.cluster.replication.replica import Replica
 from replicated_exchange.exchange.service.replicated import ExchangeService
 from replicated_exchange.gateway.operations.described import described
 from replicated_exchange.oms.commands import CommandKind

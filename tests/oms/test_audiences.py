@@ -3,7 +3,7 @@
 import pytest
 from operator_lab import MILLION, Operators
 
-from replicated_exchange.cluster.replica import Action
+from replicated_exchange.cluster.replication.replica import Action
 from replicated_exchange.gateway.operations.audiences import audiences_of, may_read, proposals_for
 from replicated_exchange.oms.audience import Audience, row_for
 from replicated_exchange.oms.commands import CommandKind as Kind

@@ -7,9 +7,9 @@ import pytest
 from operator_lab import Operators
 from test_command_texts import TEXTS
 
-from replicated_exchange.cluster.replica import Action
-from replicated_exchange.exchange.command_index import with_new_name
-from replicated_exchange.exchange.command_list import COMMANDS
+from replicated_exchange.cluster.replication.replica import Action
+from replicated_exchange.exchange.command_line.command_index import with_new_name
+from replicated_exchange.exchange.command_line.command_list import COMMANDS
 from replicated_exchange.gateway.operations.described import described
 from replicated_exchange.oms.commands import CommandKind as Kind
 from replicated_exchange.oms.commands import ExecutedSide

@@ -7,7 +7,7 @@ from operator_lab import ACCOUNTS, INSTRUMENTS, MILLION, SESSIONS, Operators
 from support.twins import Twins
 
 from replicated_exchange import native
-from replicated_exchange.cluster.replica import Action
+from replicated_exchange.cluster.replication.replica import Action
 from replicated_exchange.exchange.service.user_access import UserAccess
 from replicated_exchange.gateway.operations.described import described
 from replicated_exchange.oms.accounts.limits import Scope, Status

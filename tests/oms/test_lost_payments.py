@@ -5,7 +5,7 @@ from operator_lab import MILLION, Operators
 from support.driver import of_kind
 
 from replicated_exchange.cluster.gaps import Gap
-from replicated_exchange.cluster.upgrades import Upgrades
+from replicated_exchange.cluster.replication.upgrades import Upgrades
 from replicated_exchange.exchange.lost_events.copies import Copy, Loss, Span, merged, open_ends
 from replicated_exchange.exchange.lost_events.effects import (
     KINDS,

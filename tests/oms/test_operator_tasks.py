@@ -11,7 +11,7 @@ import pytest
 from operator_lab import Operators
 from support.driver import Driver, of_kind
 
-from replicated_exchange.cluster import replica
+from replicated_exchange.cluster.replication import replica
 from replicated_exchange.gateway.operations.described import described
 from replicated_exchange.oms.accounts.corporate_action_entitlements import ActionKind as Action
 from replicated_exchange.oms.accounts.limits import Scope, Setter, Status

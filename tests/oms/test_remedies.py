@@ -9,10 +9,14 @@ from support.driver import Check, Driver, of_kind
 from support.node_bugs import UNLUCKY, in_the_core, in_the_rules
 
 from replicated_exchange import native
-from replicated_exchange.cluster.amendment import was_passed, with_remedies, without_remedies
 from replicated_exchange.cluster.codec import ClientFrame, encode_batch, pack, unpack
-from replicated_exchange.cluster.failed_entry import Rehearsal, failed_entry, failure_of
-from replicated_exchange.exchange.quarantine import choose_remedies
+from replicated_exchange.cluster.recovery.amendment import (
+    was_passed,
+    with_remedies,
+    without_remedies,
+)
+from replicated_exchange.cluster.recovery.failed_entry import Rehearsal, failed_entry, failure_of
+from replicated_exchange.exchange.backups.quarantine import choose_remedies
 from replicated_exchange.exchange.service.replicated import ExchangeService
 from replicated_exchange.gateway.outage import expire_stale
 from replicated_exchange.marketdata.feed import ItchFeed

@@ -11,7 +11,7 @@ import pytest
 
 from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.file import load
-from replicated_exchange.exchange.new_folder import write_exchange_folder
+from replicated_exchange.exchange.folders.new_folder import write_exchange_folder
 from replicated_exchange.gateway.fix.order_entry import OrderEntry
 from replicated_exchange.gateway.fix.partitions.routing import partitions_of
 from replicated_exchange.gateway.fix.partitions.trading import PartitionedTrading

@@ -18,7 +18,7 @@ from replicated_exchange.cluster.tools import admin
 from replicated_exchange.exchange.config.file import load
 from replicated_exchange.exchange.config.process_table import NODE
 from replicated_exchange.exchange.config.settings import client_tls, node_addresses
-from replicated_exchange.exchange.new_folder import WITH_ARCHIVE, write_exchange_folder
+from replicated_exchange.exchange.folders.new_folder import WITH_ARCHIVE, write_exchange_folder
 from replicated_exchange.exchange.records.store_location import store_location
 from replicated_exchange.harness.local import wait_for
 from replicated_exchange.oms.commands import CommandKind as Kind

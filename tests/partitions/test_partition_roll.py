@@ -16,12 +16,12 @@ from support.embedded import (
     started,
 )
 
-from replicated_exchange.exchange.certificates import issue, make_authority
 from replicated_exchange.exchange.commands.options import ExitWith, cli
 from replicated_exchange.exchange.config.file import load
 from replicated_exchange.exchange.config.settings import any_client_tls
-from replicated_exchange.exchange.new_folder import write_exchange_folder
-from replicated_exchange.exchange.operators import check_name
+from replicated_exchange.exchange.folders.certificates import issue, make_authority
+from replicated_exchange.exchange.folders.new_folder import write_exchange_folder
+from replicated_exchange.exchange.folders.operators import check_name
 from replicated_exchange.exchange.roll.hosts import Commanded
 from replicated_exchange.exchange.roll.kubernetes import Kubernetes
 from replicated_exchange.exchange.roll.partitions import InTurn

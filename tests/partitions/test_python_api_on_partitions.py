@@ -6,9 +6,9 @@ import pytest
 from click.testing import CliRunner
 
 from replicated_exchange import Exchange
-from replicated_exchange.exchange.command_tree import cli
-from replicated_exchange.exchange.new_folder import write_exchange_folder
-from replicated_exchange.exchange.partition_remedies import with_partition
+from replicated_exchange.exchange.command_line.command_tree import cli
+from replicated_exchange.exchange.folders.new_folder import write_exchange_folder
+from replicated_exchange.exchange.terminal.partition_remedies import with_partition
 
 pytestmark = pytest.mark.slow
 

@@ -11,7 +11,7 @@ from support.web_lab import web_lab
 
 from replicated_exchange.clients.fix_client import FixClient, new_order_single
 from replicated_exchange.cluster.machine.build import run_module
-from replicated_exchange.exchange.http_client import get_text
+from replicated_exchange.exchange.connections.http_client import get_text
 from replicated_exchange.gateway.relay.problems import relay_problems
 from replicated_exchange.harness.deadlines import scaled
 from replicated_exchange.harness.local import local_exchange, new_local_exchange, wait_for

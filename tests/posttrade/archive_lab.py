@@ -19,8 +19,8 @@ from replicated_exchange.exchange.cli import cli
 from replicated_exchange.exchange.commands.options import ExitWith
 from replicated_exchange.exchange.config.file import load
 from replicated_exchange.exchange.config.settings import client_tls, node_addresses
-from replicated_exchange.exchange.http_client import get_json
-from replicated_exchange.exchange.processes import running_pid
+from replicated_exchange.exchange.connections.http_client import get_json
+from replicated_exchange.exchange.machine.processes import running_pid
 from replicated_exchange.exchange.records.archive_location import open_archive
 from replicated_exchange.harness.deadlines import scaled
 from replicated_exchange.harness.local import WITH_POST_TRADE, wait_for

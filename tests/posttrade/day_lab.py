@@ -12,7 +12,7 @@ from replicated_exchange.cluster.machine.build import run_module
 from replicated_exchange.cluster.reader import EventReader, Position
 from replicated_exchange.cluster.server.http_library import aiohttp
 from replicated_exchange.exchange.config.settings import node_addresses
-from replicated_exchange.exchange.http_client import get_json
+from replicated_exchange.exchange.connections.http_client import get_json
 from replicated_exchange.harness.local import WITH_POST_TRADE, new_local_exchange, wait_for
 from replicated_exchange.matching.types import OrderType, Side, TimeInForce
 from replicated_exchange.oms.commands import CommandKind

@@ -13,7 +13,7 @@ from ipaddress import ip_network
 from replicated_exchange.cluster.reader import Position, ReadBatch
 from replicated_exchange.cluster.server.http_library import web
 from replicated_exchange.embedded.ports import free_port
-from replicated_exchange.exchange.certificates import make_certificates
+from replicated_exchange.exchange.folders.certificates import make_certificates
 from replicated_exchange.harness.local import wait_for
 from replicated_exchange.oms.events import EventKind, OrderExecuted
 from replicated_exchange.posttrade.notifications.database import Database, now_ms

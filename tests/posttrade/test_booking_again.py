@@ -9,10 +9,10 @@ from support.embedded import embedded_exchange
 from support.operations_lab import operations_lab
 
 from replicated_exchange.cluster.gaps import Gap
-from replicated_exchange.cluster.new_history import renumbering
 from replicated_exchange.cluster.node import node
+from replicated_exchange.cluster.replication.new_history import renumbering
+from replicated_exchange.cluster.replication.upgrades import Upgrades
 from replicated_exchange.cluster.tools import admin
-from replicated_exchange.cluster.upgrades import Upgrades
 from replicated_exchange.exchange.config.settings import client_tls, node_addresses
 from replicated_exchange.harness.local import WITH_POST_TRADE
 from replicated_exchange.oms.commands import CommandKind as Kind

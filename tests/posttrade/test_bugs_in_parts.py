@@ -7,7 +7,7 @@ from support.embedded import embedded_exchange
 from support.signup_lab import Inbox, signup_lab
 from support.spare_lab import Member
 
-from replicated_exchange.exchange.http_client import get_text, readiness
+from replicated_exchange.exchange.connections.http_client import get_text, readiness
 from replicated_exchange.harness.local import WITH_SPARES, wait_for
 from replicated_exchange.oms.events import EventKind
 from replicated_exchange.posttrade.archive.archiver import Archiver

@@ -14,11 +14,11 @@ from notification_lab import MailServer
 from support.web_lab import web_lab
 from test_notifications_of_an_exchange import ask
 
-from replicated_exchange.exchange import erasure
 from replicated_exchange.exchange.backups.manifest import read_manifest
 from replicated_exchange.exchange.cli import cli
 from replicated_exchange.exchange.commands.compliance import person_search
 from replicated_exchange.exchange.commands.options import ExitWith
+from replicated_exchange.exchange.folders import erasure
 from replicated_exchange.gateway.login.subjects import forms_of
 from replicated_exchange.harness.local import WITH_POST_TRADE
 from replicated_exchange.oms.price import format_price

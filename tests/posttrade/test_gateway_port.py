@@ -7,11 +7,11 @@ import pytest
 
 from replicated_exchange.cluster.server.http_library import web
 from replicated_exchange.embedded.ports import free_port
-from replicated_exchange.exchange.certificates import make_certificates
 from replicated_exchange.exchange.config import settings
 from replicated_exchange.exchange.config.exposure import findings
 from replicated_exchange.exchange.config.file import parse, resolved
 from replicated_exchange.exchange.config.process_table import POST_TRADE
+from replicated_exchange.exchange.folders.certificates import make_certificates
 from replicated_exchange.exchange.wiring.posttrade_parts import gateway_port
 from replicated_exchange.gateway.http.errors import ApiError, Code
 from replicated_exchange.gateway.http.tokens import Tokens, read_or_make_key

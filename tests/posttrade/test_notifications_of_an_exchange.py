@@ -8,7 +8,7 @@ from notification_lab import MailServer, Receiver, code_in, never_answers
 from standardwebhooks import Webhook
 from support.web_lab import web_lab
 
-from replicated_exchange.exchange.http_client import get_text
+from replicated_exchange.exchange.connections.http_client import get_text
 from replicated_exchange.harness.local import WITH_POST_TRADE, wait_for
 from replicated_exchange.oms.accounts.limits import Scope
 from replicated_exchange.oms.accounts.statuses import Status

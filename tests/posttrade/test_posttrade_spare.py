@@ -24,8 +24,8 @@ from replicated_exchange.embedded.folders import folders_of
 from replicated_exchange.exchange.config.keys import toml_text
 from replicated_exchange.exchange.config.process_table import POST_TRADE
 from replicated_exchange.exchange.config.settings import node_addresses
+from replicated_exchange.exchange.connections.http_client import readiness
 from replicated_exchange.exchange.data_files import unknown_files
-from replicated_exchange.exchange.http_client import readiness
 from replicated_exchange.exchange.records.posttrade_status import post_trade_status
 from replicated_exchange.exchange.records.store_location import store_location
 from replicated_exchange.exchange.records.store_reader import StoreReader

@@ -12,7 +12,7 @@ from replicated_exchange.exchange.cli import cli
 from replicated_exchange.exchange.config.file import load
 from replicated_exchange.exchange.config.keys import toml_text
 from replicated_exchange.exchange.config.warnings import exchange_warnings
-from replicated_exchange.exchange.new_folder import WITH_ARCHIVE
+from replicated_exchange.exchange.folders.new_folder import WITH_ARCHIVE
 from replicated_exchange.harness.local import WITH_POST_TRADE, new_local_exchange
 from replicated_exchange.harness.old_events import delete_events
 

@@ -14,7 +14,7 @@ from settled_days import PATIENCE_S, SELLERS, an_exchange, closes_out, gives_sha
 from support.embedded import EmbeddedExchange, new_embedded_exchange
 
 from replicated_exchange.cluster.machine import system
-from replicated_exchange.exchange.http_client import get_json
+from replicated_exchange.exchange.connections.http_client import get_json
 from replicated_exchange.harness.deadlines import scaled
 from replicated_exchange.harness.local import new_local_exchange, wait_for
 from replicated_exchange.harness.whole.store_rows import contents

@@ -19,7 +19,7 @@ from replicated_exchange.cluster.retention import holds
 from replicated_exchange.cluster.server.http_library import aiohttp
 from replicated_exchange.cluster.tools import admin
 from replicated_exchange.exchange.config.settings import WEB_LOGINS_KEY, node_addresses
-from replicated_exchange.exchange.http_client import get_json
+from replicated_exchange.exchange.connections.http_client import get_json
 from replicated_exchange.exchange.records.store_location import store_location
 from replicated_exchange.harness.bench.reader import fill
 from replicated_exchange.harness.local import WITH_POST_TRADE, WITH_WEB

@@ -14,9 +14,9 @@ from notification_lab import Receiver
 from support.lost_history import resumed
 from support.store_check import assert_equals_events
 
-from replicated_exchange.cluster.confirmed_losses import confirming_reason
 from replicated_exchange.cluster.gaps import Gap, Gaps
-from replicated_exchange.cluster.replica import Action
+from replicated_exchange.cluster.replication.confirmed_losses import confirming_reason
+from replicated_exchange.cluster.replication.replica import Action
 from replicated_exchange.cluster.tools import admin
 from replicated_exchange.exchange.backups.manifest import read_manifest
 from replicated_exchange.exchange.config.file import load

@@ -21,7 +21,7 @@ from typing import Any
 from services import installation
 
 from replicated_exchange.embedded.ports import free_port
-from replicated_exchange.exchange.certificates import issue, make_authority, save
+from replicated_exchange.exchange.folders.certificates import issue, make_authority, save
 from replicated_exchange.harness.deadlines import scaled
 
 HOST = "127.0.0.1"

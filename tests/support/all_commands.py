@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import click
 
-from replicated_exchange.exchange.command_tree import all_commands
+from replicated_exchange.exchange.command_line.command_tree import all_commands
 
 
 def all_parameters():

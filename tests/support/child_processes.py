@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import NamedTuple
 
-from replicated_exchange.exchange.command_index import with_new_name
+from replicated_exchange.exchange.command_line.command_index import with_new_name
 from replicated_exchange.harness.deadlines import strict
 
 OWNER = "EXCHANGE_TEST_OWNER"

@@ -7,7 +7,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from replicated_exchange.cluster.server.admission.tls import ListenerTls
-from replicated_exchange.exchange.certificates import issue, make_authority, save
+from replicated_exchange.exchange.folders.certificates import issue, make_authority, save
 
 NAME = "node-1"  # `issue` lets certificates of nodes serve
 

@@ -16,7 +16,7 @@ from replicated_exchange.embedded.commands import Command
 from replicated_exchange.embedded.fibers import block
 from replicated_exchange.embedded.loop import EmbeddedLoop
 from replicated_exchange.embedded.services import Services
-from replicated_exchange.exchange.processes import started_mark_path
+from replicated_exchange.exchange.machine.processes import started_mark_path
 from replicated_exchange.harness.local import (
     LocalExchangeError,
     WatchedExchange,

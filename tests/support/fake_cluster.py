@@ -14,6 +14,7 @@ from typing import Any, NamedTuple
 
 from replicated_exchange import native
 from replicated_exchange.cluster.client import ClusterClient, ConnectionState, EventBatch, QueueFull
+from replicated_exchange.cluster.client_port.submissions import reader_of
 from replicated_exchange.cluster.codec import (
     FrameKind,
     Refusal,
@@ -27,9 +28,8 @@ from replicated_exchange.cluster.errors import ClientRefused
 from replicated_exchange.cluster.gaps import Gaps
 from replicated_exchange.cluster.machine.timings import Timings
 from replicated_exchange.cluster.reader import Extent, Position, ReadBatch
+from replicated_exchange.cluster.replication.traces import ClientTrace
 from replicated_exchange.cluster.settings import Address
-from replicated_exchange.cluster.submissions import reader_of
-from replicated_exchange.cluster.traces import ClientTrace
 from replicated_exchange.exchange.service.replicated import ExchangeService
 from replicated_exchange.gateway.records.trade_history import TradeHistory
 from replicated_exchange.marketdata.publisher import SINK_NAME

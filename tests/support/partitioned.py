@@ -9,13 +9,13 @@ from pathlib import Path
 import msgpack
 
 from replicated_exchange.cluster.codec import RENUMBER
-from replicated_exchange.cluster.confirmed_losses import confirming_reason
 from replicated_exchange.cluster.gaps import Gap
-from replicated_exchange.cluster.new_history import loss_in
+from replicated_exchange.cluster.replication.confirmed_losses import confirming_reason
+from replicated_exchange.cluster.replication.new_history import loss_in
 from replicated_exchange.cluster.service import Operation
 from replicated_exchange.exchange.config.file import resolved
 from replicated_exchange.exchange.config.settings import first_commands
-from replicated_exchange.exchange.new_folder import partition_tables
+from replicated_exchange.exchange.folders.new_folder import partition_tables
 from replicated_exchange.exchange.service.replicated import ExchangeService
 from replicated_exchange.native.events import PackedEvents
 from replicated_exchange.oms.commands import CommandKind as Kind

@@ -7,7 +7,7 @@ from contextlib import suppress
 from typing import Any
 
 from replicated_exchange.cluster.settings import Address
-from replicated_exchange.exchange.http_client import CONNECT_ERRORS, get_json
+from replicated_exchange.exchange.connections.http_client import CONNECT_ERRORS, get_json
 from replicated_exchange.harness.deadlines import scaled
 from replicated_exchange.harness.local import wait_for
 

@@ -9,8 +9,8 @@ from functools import cache
 
 import click
 
-from replicated_exchange.exchange.command_index import OLD_NAMES, with_new_name
-from replicated_exchange.exchange.command_tree import all_commands, cli
+from replicated_exchange.exchange.command_line.command_index import OLD_NAMES, with_new_name
+from replicated_exchange.exchange.command_line.command_tree import all_commands, cli
 
 _NAME = re.compile(r"exchange\s+(?=[a-z-])(?!exchange)")
 _CERTAIN = r"`|<code>|^\$ |Example: |\$\(|&& |(?:^\$? ?|&& )\S*/bin/|-u \w+ "

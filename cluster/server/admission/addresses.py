@@ -6,7 +6,7 @@ import ipaddress
 from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network
 from typing import Final
 
-from replicated_exchange.cluster.access import Names
+from replicated_exchange.cluster.members.access import Names
 
 Network = IPv4Network | IPv6Network
 

@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
-from replicated_exchange.cluster.access import Names
+from replicated_exchange.cluster.members.access import Names
 from replicated_exchange.cluster.server.tls import (
     BACKLOG,
     Listener,

@@ -47,7 +47,7 @@ from replicated_exchange.exchange.config.file import Config, read_table
 from replicated_exchange.exchange.config.keys import keys_of
 from replicated_exchange.exchange.config.members import LARGEST_QUANTITY, AccountSection
 from replicated_exchange.exchange.config.risk import PositionRow
-from replicated_exchange.exchange.output import Table, counted, report, say, warn
+from replicated_exchange.exchange.terminal.output import Table, counted, report, say, warn
 from replicated_exchange.oms import commands
 from replicated_exchange.oms.accounts.limits import AccountType, Scope
 from replicated_exchange.oms.accounts.payout_texts import withheld_rows

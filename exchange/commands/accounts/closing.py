@@ -11,7 +11,7 @@ from replicated_exchange.exchange.commands.accounts.accounts import accounts
 from replicated_exchange.exchange.commands.nodes import act_or_fail, ask
 from replicated_exchange.exchange.commands.options import Failed, acting_verb, confirm, yes_option
 from replicated_exchange.exchange.config.file import Config
-from replicated_exchange.exchange.output import report
+from replicated_exchange.exchange.terminal.output import report
 from replicated_exchange.oms.commands import CloseAccount, CommandKind
 from replicated_exchange.oms.queries import catalog
 

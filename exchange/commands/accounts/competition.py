@@ -17,7 +17,6 @@ import click
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.server.admission.passwords import hash_password
 from replicated_exchange.cluster.server.plain_text import no_formula
-from replicated_exchange.exchange import streams
 from replicated_exchange.exchange.commands import options
 from replicated_exchange.exchange.commands.accounts.accounts import accounts, check_counted
 from replicated_exchange.exchange.commands.amounts import amount_of
@@ -39,17 +38,7 @@ from replicated_exchange.exchange.commands.options import (
 )
 from replicated_exchange.exchange.commands.users.users import user_rows
 from replicated_exchange.exchange.config.file import Config
-from replicated_exchange.exchange.output import (
-    Table,
-    counted,
-    listed,
-    report,
-    say,
-    time_text,
-    wants_json,
-    warn,
-)
-from replicated_exchange.exchange.teams import (
+from replicated_exchange.exchange.input_files.teams import (
     Credentials,
     TeamRow,
     account_for,
@@ -60,7 +49,18 @@ from replicated_exchange.exchange.teams import (
     team_key,
     write_credentials,
 )
-from replicated_exchange.exchange.typed_numbers import ungrouped
+from replicated_exchange.exchange.terminal import streams
+from replicated_exchange.exchange.terminal.output import (
+    Table,
+    counted,
+    listed,
+    report,
+    say,
+    time_text,
+    wants_json,
+    warn,
+)
+from replicated_exchange.exchange.terminal.typed_numbers import ungrouped
 from replicated_exchange.gateway.http.api_keys import digest_of
 from replicated_exchange.oms.accounts.limits import AccountType
 from replicated_exchange.oms.commands import (

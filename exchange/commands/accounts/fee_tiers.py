@@ -16,8 +16,8 @@ from replicated_exchange.exchange.commands.nodes import ask, ask_all
 from replicated_exchange.exchange.commands.options import Failed, config_verb, named_partition
 from replicated_exchange.exchange.commands.records.report import Reading
 from replicated_exchange.exchange.config.file import FILE_NAME, Config
-from replicated_exchange.exchange.output import Table, config_words, program, report, warn
-from replicated_exchange.exchange.typed_numbers import ungrouped
+from replicated_exchange.exchange.terminal.output import Table, config_words, program, report, warn
+from replicated_exchange.exchange.terminal.typed_numbers import ungrouped
 from replicated_exchange.oms.accounts.fee_rates import STANDARD
 from replicated_exchange.oms.queries import catalog
 from replicated_exchange.oms.settlement_dates import date_text

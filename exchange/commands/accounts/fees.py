@@ -18,7 +18,7 @@ from replicated_exchange.exchange.commands.options import (
 from replicated_exchange.exchange.commands.parameters import selection_argument
 from replicated_exchange.exchange.config.fees import FeeSection, fees_command
 from replicated_exchange.exchange.config.file import FILE_NAME, Config
-from replicated_exchange.exchange.output import LONGEST_LIST, Table, report
+from replicated_exchange.exchange.terminal.output import LONGEST_LIST, Table, report
 from replicated_exchange.oms.accounts.fee_rates import LIQUIDITIES, STANDARD, Rate, parse_rate
 from replicated_exchange.oms.commands import SetFees
 from replicated_exchange.oms.events import EventKind

@@ -18,9 +18,9 @@ from replicated_exchange.exchange.config.differences import sessions_left
 from replicated_exchange.exchange.config.file import Config, read_table
 from replicated_exchange.exchange.config.members import AccountSection
 from replicated_exchange.exchange.config.process_table import DROP_COPY, Process
-from replicated_exchange.exchange.http_client import CONNECT_ERRORS, get_json
-from replicated_exchange.exchange.output import listed, report, say, tell, wants_json
-from replicated_exchange.exchange.pairs import pair_of
+from replicated_exchange.exchange.connections.http_client import CONNECT_ERRORS, get_json
+from replicated_exchange.exchange.connections.pairs import pair_of
+from replicated_exchange.exchange.terminal.output import listed, report, say, tell, wants_json
 from replicated_exchange.oms.accounts.limits import Scope, Status
 from replicated_exchange.oms.commands import CommandKind, MoveAccount, RemoveSessions, as_tuples
 from replicated_exchange.oms.events import AccountMoved, Event, EventKind, SessionRemoved

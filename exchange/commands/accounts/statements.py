@@ -12,7 +12,6 @@ import click
 from replicated_exchange.cluster.errors import ClientRefused, NoQuorum, Unreachable
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.server.plain_text import no_formula
-from replicated_exchange.exchange import streams
 from replicated_exchange.exchange.commands.accounts.accounts import accounts
 from replicated_exchange.exchange.commands.amounts import amount_of
 from replicated_exchange.exchange.commands.dates import DATE, LOCAL_DATE, local_calendar
@@ -28,8 +27,16 @@ from replicated_exchange.exchange.commands.options import (
 from replicated_exchange.exchange.commands.payments import pay, payment_options
 from replicated_exchange.exchange.commands.records.events import event_reader
 from replicated_exchange.exchange.config.file import Config
-from replicated_exchange.exchange.output import Table, report, say, time_text, wants_json, warn
 from replicated_exchange.exchange.records.statements import Excerpt, joined, read_excerpt
+from replicated_exchange.exchange.terminal import streams
+from replicated_exchange.exchange.terminal.output import (
+    Table,
+    report,
+    say,
+    time_text,
+    wants_json,
+    warn,
+)
 from replicated_exchange.oms import commands
 from replicated_exchange.oms.accounts.statement import CASH, KINDS, UNEXPLAINED, Line, Statement
 from replicated_exchange.oms.commands import CommandKind

@@ -11,12 +11,12 @@ from typing import Any, Final
 import click
 
 from replicated_exchange.cluster.server.plain_text import no_formula
-from replicated_exchange.exchange import streams
 from replicated_exchange.exchange.commands.audit.audit import audit
 from replicated_exchange.exchange.commands.dates import local_calendar, time_option
 from replicated_exchange.exchange.commands.options import Failed, config_verb
 from replicated_exchange.exchange.config.file import Config
-from replicated_exchange.exchange.output import Table, report, wants_json, warn
+from replicated_exchange.exchange.terminal import streams
+from replicated_exchange.exchange.terminal.output import Table, report, wants_json, warn
 from replicated_exchange.gateway.http import access_files
 
 _SHOWN_MAX: Final = 100_000

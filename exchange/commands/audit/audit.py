@@ -11,15 +11,15 @@ from typing import Any, Final
 import click
 
 from replicated_exchange.cluster.machine import system
-from replicated_exchange.cluster.replica import ACTIONS_MAX, Action
+from replicated_exchange.cluster.replication.replica import ACTIONS_MAX, Action
 from replicated_exchange.cluster.server.plain_text import no_formula
-from replicated_exchange.exchange import streams
 from replicated_exchange.exchange.commands.dates import local_calendar, time_option
 from replicated_exchange.exchange.commands.nodes import ask, concerned, of_those_there
 from replicated_exchange.exchange.commands.options import Failed, cli, config_verb, reraised
 from replicated_exchange.exchange.commands.records.archive import archive_key_option, opened
 from replicated_exchange.exchange.config.file import Config
-from replicated_exchange.exchange.output import (
+from replicated_exchange.exchange.terminal import streams
+from replicated_exchange.exchange.terminal.output import (
     Table,
     report,
     shown_zone,
@@ -27,7 +27,7 @@ from replicated_exchange.exchange.output import (
     time_text,
     wants_json,
 )
-from replicated_exchange.exchange.table_style import Styled, styled
+from replicated_exchange.exchange.terminal.table_style import Styled, styled
 from replicated_exchange.gateway.operations.described import described, outcome_text
 from replicated_exchange.oms.queries import catalog
 

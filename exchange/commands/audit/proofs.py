@@ -13,7 +13,6 @@ import click
 from replicated_exchange.cluster.errors import NoQuorum, Unreachable
 from replicated_exchange.cluster.gaps import SHARD_NUMBERS
 from replicated_exchange.cluster.machine import system
-from replicated_exchange.exchange import streams
 from replicated_exchange.exchange.commands.audit.audit import audit
 from replicated_exchange.exchange.commands.options import (
     FILE,
@@ -30,8 +29,16 @@ from replicated_exchange.exchange.commands.records.archive import (
     signatures_option,
 )
 from replicated_exchange.exchange.config.file import Config
-from replicated_exchange.exchange.output import Table, report, say, time_text, wants_json, warn
 from replicated_exchange.exchange.records.event_words import in_words
+from replicated_exchange.exchange.terminal import streams
+from replicated_exchange.exchange.terminal.output import (
+    Table,
+    report,
+    say,
+    time_text,
+    wants_json,
+    warn,
+)
 from replicated_exchange.matching.types import Side
 from replicated_exchange.oms.events import Event, EventKind
 from replicated_exchange.oms.events.table import decode
@@ -186,9 +193,9 @@ def _is_wanted(order_id: int, match_number: int, side: str, event: Event) -> boo
 
 def _event_on_exchange(config: Config, order_id: int, match_number: int, side: str) -> int:
     """Look in the store, which reaches further back, and then in the nodes' events."""
+    from replicated_exchange.exchange.connections.serving_records import of_serving
     from replicated_exchange.exchange.records.own_records import confirm_store
     from replicated_exchange.exchange.records.store_location import store_location
-    from replicated_exchange.exchange.serving_records import of_serving
     from replicated_exchange.posttrade.consumer import Unavailable
     from replicated_exchange.posttrade.store.connect import read_store
 

@@ -10,7 +10,6 @@ from typing import TYPE_CHECKING, Any, Final
 import click
 
 from replicated_exchange.cluster.machine import system
-from replicated_exchange.exchange import streams
 from replicated_exchange.exchange.commands.clearing_reader import LedgerReader, ledgers_of
 from replicated_exchange.exchange.commands.dates import DATE, local_calendar
 from replicated_exchange.exchange.commands.nodes import concerned
@@ -24,7 +23,8 @@ from replicated_exchange.exchange.commands.options import (
 )
 from replicated_exchange.exchange.commands.partition_turns import in_each_partition, in_turn
 from replicated_exchange.exchange.config.file import Config
-from replicated_exchange.exchange.output import (
+from replicated_exchange.exchange.terminal import streams
+from replicated_exchange.exchange.terminal.output import (
     Table,
     counted,
     first_lines,
@@ -407,8 +407,8 @@ def rebuild(config: Config, force: bool, yes: bool) -> None:
     store is. Exit 1 if neither the archive nor the nodes have the ledger's first event.
     """
     from replicated_exchange.exchange.commands.records.store import announce_loss
+    from replicated_exchange.exchange.connections.serving_records import of_serving
     from replicated_exchange.exchange.records.store_location import store_location
-    from replicated_exchange.exchange.serving_records import of_serving
     from replicated_exchange.posttrade.consumer import Unavailable
     from replicated_exchange.posttrade.store.connect import read_store
     from replicated_exchange.posttrade.store_aside import set_ledger_aside

@@ -10,13 +10,13 @@ from zoneinfo import ZoneInfo
 
 import click
 
-from replicated_exchange.exchange import streams
 from replicated_exchange.exchange.commands.clearing.clearing import TABLE_ROWS, clearing
 from replicated_exchange.exchange.commands.clearing_reader import ledgers_of
 from replicated_exchange.exchange.commands.dates import DATE, month_option, trade_calendar
 from replicated_exchange.exchange.commands.options import Failed, config_verb
 from replicated_exchange.exchange.config.file import Config
-from replicated_exchange.exchange.output import say, tell, wants_json, warn
+from replicated_exchange.exchange.terminal import streams
+from replicated_exchange.exchange.terminal.output import say, tell, wants_json, warn
 from replicated_exchange.oms.handlers.accounts import NOT_COUNTED
 from replicated_exchange.oms.settlement_dates import as_date, date_text
 

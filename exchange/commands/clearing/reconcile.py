@@ -13,7 +13,6 @@ from typing import Any, Final
 import click
 
 from replicated_exchange.cluster.machine import system
-from replicated_exchange.exchange import streams
 from replicated_exchange.exchange.commands.clearing.clearing import clearing
 from replicated_exchange.exchange.commands.clearing_reader import LedgerReader, ledgers_of
 from replicated_exchange.exchange.commands.dates import DATE
@@ -39,7 +38,13 @@ from replicated_exchange.exchange.commands.options import (
 from replicated_exchange.exchange.commands.payments import payment_facts
 from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.file import Config
-from replicated_exchange.exchange.output import (
+from replicated_exchange.exchange.records.custodian_file import (
+    read_account_names,
+    read_asset_names,
+    read_statement,
+)
+from replicated_exchange.exchange.terminal import streams
+from replicated_exchange.exchange.terminal.output import (
     Table,
     counted,
     listed,
@@ -47,11 +52,6 @@ from replicated_exchange.exchange.output import (
     say,
     wants_json,
     warn,
-)
-from replicated_exchange.exchange.records.custodian_file import (
-    read_account_names,
-    read_asset_names,
-    read_statement,
 )
 from replicated_exchange.oms.accounts.corporate_action_entitlements import ActionKind, ActionTerms
 from replicated_exchange.oms.commands import CommandKind, NoteClearing

@@ -36,7 +36,7 @@ from replicated_exchange.exchange.commands.payments import (
 )
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.config.keys import Kind
-from replicated_exchange.exchange.output import Table, counted, report, say, warn
+from replicated_exchange.exchange.terminal.output import Table, counted, report, say, warn
 from replicated_exchange.oms import commands
 from replicated_exchange.oms.commands import CommandKind
 from replicated_exchange.oms.events import EventKind, SettlementOrdered

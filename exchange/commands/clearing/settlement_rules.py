@@ -29,7 +29,7 @@ from replicated_exchange.exchange.config.clearing import (
 from replicated_exchange.exchange.config.csv_file import read_csv_members
 from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.file import Config, read_table
-from replicated_exchange.exchange.output import Table, listed, report, warn
+from replicated_exchange.exchange.terminal.output import Table, listed, report, warn
 from replicated_exchange.oms.commands import (
     Command,
     CommandKind,

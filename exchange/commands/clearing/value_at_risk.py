@@ -9,7 +9,6 @@ from typing import Any, Final
 import click
 
 from replicated_exchange.cluster.errors import ClientRefused, NoQuorum, Unreachable
-from replicated_exchange.exchange import streams
 from replicated_exchange.exchange.commands.clearing.clearing import clearing
 from replicated_exchange.exchange.commands.dates import DATE
 from replicated_exchange.exchange.commands.nodes import ask_all
@@ -17,8 +16,16 @@ from replicated_exchange.exchange.commands.options import Failed, column_option,
 from replicated_exchange.exchange.commands.rates import BasisPoints
 from replicated_exchange.exchange.commands.records.report import TABLE_ROWS, Reading
 from replicated_exchange.exchange.config.file import Config
-from replicated_exchange.exchange.output import counted, listed, say, tell, wants_json, warn
 from replicated_exchange.exchange.records.price_files import Prices, read_prices
+from replicated_exchange.exchange.terminal import streams
+from replicated_exchange.exchange.terminal.output import (
+    counted,
+    listed,
+    say,
+    tell,
+    wants_json,
+    warn,
+)
 from replicated_exchange.oms.accounts.margin import HIGHEST_RATE_BPS
 from replicated_exchange.oms.handlers.accounts import NOT_COUNTED
 from replicated_exchange.oms.queries import catalog

@@ -8,8 +8,8 @@ from typing import Any
 
 import click
 
-from replicated_exchange.cluster.access import EVERYBODY, Grant, Role, narrowed
 from replicated_exchange.cluster.codec import GRANT
+from replicated_exchange.cluster.members.access import EVERYBODY, Grant, Role, narrowed
 from replicated_exchange.cluster.server.tls import client_name
 from replicated_exchange.cluster.tools import admin
 from replicated_exchange.exchange.commands.nodes import (
@@ -28,7 +28,7 @@ from replicated_exchange.exchange.commands.options import (
 )
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.config.settings import first_grants
-from replicated_exchange.exchange.output import Table, listed, program, report, say
+from replicated_exchange.exchange.terminal.output import Table, listed, program, report, say
 
 ROLES = [str(role) for role in Role if role is not Role.NOBODY]
 
@@ -63,7 +63,7 @@ def add(config: Config, name: str) -> None:
     The new folder operators/NAME, beside exchange.toml, has everything needed to run these commands
     and no passwords of members. Give it only to that person.
     """
-    from replicated_exchange.exchange.operators import check_name, make_operator_folder
+    from replicated_exchange.exchange.folders.operators import check_name, make_operator_folder
 
     if config.tls.authority is None:
         problem = "without tls.authority there are no certificates, and every client is an operator"
@@ -129,7 +129,7 @@ def grant(
     if role != Role.OPERATOR:
         _check_operator_left(on_nodes(config, admin.grants), name)
     if certificate:
-        from replicated_exchange.exchange.certificates import add_certificate
+        from replicated_exchange.exchange.folders.certificates import add_certificate
 
         with _making_certificate(name):
             path = add_certificate(config.tls.certificates, client_name(name))

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from replicated_exchange.cluster.identity import nodes_text
+from replicated_exchange.cluster.members.identity import nodes_text
 from replicated_exchange.cluster.tools import admin
 from replicated_exchange.exchange.commands.nodes import on_nodes
 from replicated_exchange.exchange.commands.options import (
@@ -13,7 +13,7 @@ from replicated_exchange.exchange.commands.options import (
     yes_option,
 )
 from replicated_exchange.exchange.config.file import Config
-from replicated_exchange.exchange.output import report, say
+from replicated_exchange.exchange.terminal.output import report, say
 
 _ASK_S = 4.0
 

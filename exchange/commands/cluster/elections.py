@@ -9,9 +9,9 @@ from replicated_exchange.cluster.machine import system
 from replicated_exchange.exchange.commands.nodes import concerned, of_those_there
 from replicated_exchange.exchange.commands.options import cli, config_verb
 from replicated_exchange.exchange.config.file import Config
-from replicated_exchange.exchange.elections import Election, read_elections
-from replicated_exchange.exchange.nodes import Nodes
-from replicated_exchange.exchange.output import Table, joined, report, say
+from replicated_exchange.exchange.connections.nodes import Nodes
+from replicated_exchange.exchange.status.elections import Election, read_elections
+from replicated_exchange.exchange.terminal.output import Table, joined, report, say
 
 
 @config_verb(cli, "cluster elections", "exchange cluster elections")

@@ -7,7 +7,7 @@ from typing import Any, Final
 
 from replicated_exchange.cluster.errors import Unreachable
 from replicated_exchange.cluster.machine import system
-from replicated_exchange.cluster.traces import FIRST_SAMPLED
+from replicated_exchange.cluster.replication.traces import FIRST_SAMPLED
 from replicated_exchange.exchange.commands.cluster.trace import (
     about_unmatched,
     period_of,
@@ -26,9 +26,9 @@ from replicated_exchange.exchange.commands.options import (
     named_partition,
 )
 from replicated_exchange.exchange.config.file import Config
-from replicated_exchange.exchange.nodes import Nodes
-from replicated_exchange.exchange.output import Table, counted, report, warn
+from replicated_exchange.exchange.connections.nodes import Nodes
 from replicated_exchange.exchange.supervision.lifecycle import chosen_partitions
+from replicated_exchange.exchange.terminal.output import Table, counted, report, warn
 from replicated_exchange.exchange.tracing.collector import Collector
 from replicated_exchange.exchange.tracing.fairness import (
     BURSTS,

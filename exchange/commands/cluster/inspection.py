@@ -30,7 +30,7 @@ from replicated_exchange.exchange.commands.records.archive import (
 )
 from replicated_exchange.exchange.commands.recovery.backup import EXISTING, key_option, keys_in
 from replicated_exchange.exchange.config.file import Config, load
-from replicated_exchange.exchange.output import Table, joined, report, time_text, warn
+from replicated_exchange.exchange.terminal.output import Table, joined, report, time_text, warn
 from replicated_exchange.oms.price import format_price
 
 SHORT_HASH = 16
@@ -126,12 +126,12 @@ def replay(folder: str, at: int | None, moment: str | None, **options: Path | No
 
 
 def _replay_node(folder: Path, at: int | None, moment: str | None) -> dict[str, Any]:
-    from replicated_exchange.cluster.failed_entry import Rehearsal
+    from replicated_exchange.cluster.recovery.failed_entry import Rehearsal
     from replicated_exchange.cluster.snapshots.rebuild import rebuild
     from replicated_exchange.cluster.snapshots.store import SnapshotStore
     from replicated_exchange.cluster.storage.disk import RealDisk
     from replicated_exchange.cluster.storage.segment import JournalError
-    from replicated_exchange.exchange.journals import describe
+    from replicated_exchange.exchange.folders.journals import describe
     from replicated_exchange.exchange.service.replicated import ExchangeService
 
     disk, wal = RealDisk(), folder / "wal"

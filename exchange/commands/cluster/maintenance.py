@@ -17,7 +17,6 @@ from replicated_exchange.cluster.errors import NO_NODE_ANSWERS, no_node_answers
 from replicated_exchange.cluster.gaps import SHARD_NUMBERS, distance
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.tools import admin
-from replicated_exchange.exchange import streams
 from replicated_exchange.exchange.backups.destinations import announce_takeover
 from replicated_exchange.exchange.backups.undone import undone_facts, undone_warning
 from replicated_exchange.exchange.commands.nodes import on_nodes
@@ -39,12 +38,19 @@ from replicated_exchange.exchange.commands.options import (
 )
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.config.process_table import FIX
-from replicated_exchange.exchange.data_at_rest import check_encrypted, check_start
-from replicated_exchange.exchange.http_client import leader_of, node_statuses
-from replicated_exchange.exchange.nodes import Nodes
-from replicated_exchange.exchange.output import config_words, joined, program, report, wants_json
-from replicated_exchange.exchange.processes import embedding_pid, running_pid
+from replicated_exchange.exchange.connections.http_client import leader_of, node_statuses
+from replicated_exchange.exchange.connections.nodes import Nodes
+from replicated_exchange.exchange.folders.data_at_rest import check_encrypted, check_start
+from replicated_exchange.exchange.machine.processes import embedding_pid, running_pid
 from replicated_exchange.exchange.supervision.lifecycle import supervisor_pid
+from replicated_exchange.exchange.terminal import streams
+from replicated_exchange.exchange.terminal.output import (
+    config_words,
+    joined,
+    program,
+    report,
+    wants_json,
+)
 
 if TYPE_CHECKING:
     from replicated_exchange.cluster.tools.rescue import Survivor

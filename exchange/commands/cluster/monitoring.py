@@ -12,11 +12,11 @@ from typing import Any
 import click
 
 from replicated_exchange.cluster.server.small_files import write_file
-from replicated_exchange.exchange import streams
 from replicated_exchange.exchange.commands.options import Failed, cli, config_verb
 from replicated_exchange.exchange.config.file import Config, load
 from replicated_exchange.exchange.monitoring import files
-from replicated_exchange.exchange.output import Table, joined, report, wants_json, warn
+from replicated_exchange.exchange.terminal import streams
+from replicated_exchange.exchange.terminal.output import Table, joined, report, wants_json, warn
 
 _NAME = r"[A-Za-z0-9][A-Za-z0-9_.-]{0,62}"
 _DEFAULTS = files.Setup._field_defaults

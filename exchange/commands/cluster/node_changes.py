@@ -11,10 +11,15 @@ from typing import Any, Final
 
 import click
 
-from replicated_exchange.cluster.directory import FILE_NAME, Learned, keep_learned
 from replicated_exchange.cluster.machine import system
-from replicated_exchange.cluster.membership import NOT_LEADING, Member, Membership, membership_of
-from replicated_exchange.cluster.node_plans import added_member, added_row
+from replicated_exchange.cluster.members.membership import (
+    NOT_LEADING,
+    Member,
+    Membership,
+    membership_of,
+)
+from replicated_exchange.cluster.network.directory import FILE_NAME, Learned, keep_learned
+from replicated_exchange.cluster.replication.node_plans import added_member, added_row
 from replicated_exchange.cluster.server.tls import node_name
 from replicated_exchange.cluster.tools import admin
 from replicated_exchange.exchange.commands.nodes import act_or_fail, on_nodes
@@ -29,7 +34,7 @@ from replicated_exchange.exchange.commands.options import (
 )
 from replicated_exchange.exchange.config.exposure import check_exposure
 from replicated_exchange.exchange.config.file import Config, tcp_addresses
-from replicated_exchange.exchange.output import Table, joined, program, report, say
+from replicated_exchange.exchange.terminal.output import Table, joined, program, report, say
 from replicated_exchange.oms.commands import ChangeNodes, CommandKind
 
 _POLL_S: Final = 0.05
@@ -259,7 +264,7 @@ def _prepare(config: Config, planned: Membership, added: Sequence[Member]) -> No
         )
     if config.tls.authority is None:
         return
-    from replicated_exchange.exchange.certificates import add_certificate
+    from replicated_exchange.exchange.folders.certificates import add_certificate
 
     for name in (node_name(member.id) for member in added):
         if not (config.tls.certificates / f"{name}.pem").exists():

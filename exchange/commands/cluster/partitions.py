@@ -21,7 +21,7 @@ from replicated_exchange.exchange.commands.options import (
 )
 from replicated_exchange.exchange.commands.partition_scope import current_scope
 from replicated_exchange.exchange.config.file import Config
-from replicated_exchange.exchange.output import Table, counted, joined, listed, report
+from replicated_exchange.exchange.terminal.output import Table, counted, joined, listed, report
 from replicated_exchange.oms.accounts.partition_limit_shares import HIGHEST_WEIGHT, Share
 from replicated_exchange.oms.commands import (
     HOME,

@@ -32,8 +32,15 @@ from replicated_exchange.exchange.config.growth import with_new_partition
 from replicated_exchange.exchange.config.partitions import SYMBOLS
 from replicated_exchange.exchange.config.process_table import RELAY
 from replicated_exchange.exchange.config.settings import AUTHORITY, certificate_names, first_grants
-from replicated_exchange.exchange.output import config_words, counted, joined, program, report, say
 from replicated_exchange.exchange.service.partitions import FIRST_RULES
+from replicated_exchange.exchange.terminal.output import (
+    config_words,
+    counted,
+    joined,
+    program,
+    report,
+    say,
+)
 from replicated_exchange.oms.commands.partitions import HOME, PARTITIONS_MAX
 from replicated_exchange.oms.queries import catalog
 
@@ -144,7 +151,7 @@ def _make_certificates(new: Config) -> None:
             "and NAME.key, and repeat this command"
         )
     for name in missing:
-        from replicated_exchange.exchange.certificates import add_certificate
+        from replicated_exchange.exchange.folders.certificates import add_certificate
 
         try:
             say(f"made {add_certificate(folder, name)}")

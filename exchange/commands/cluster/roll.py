@@ -25,9 +25,12 @@ from replicated_exchange.exchange.commands.tied_sessions import check_ties
 from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.config.process_table import FIX
-from replicated_exchange.exchange.data_at_rest import check_encrypted, folders_of, temporary_folders
-from replicated_exchange.exchange.output import joined, report, tell, wants_json
-from replicated_exchange.exchange.processes import find_process
+from replicated_exchange.exchange.folders.data_at_rest import (
+    check_encrypted,
+    folders_of,
+    temporary_folders,
+)
+from replicated_exchange.exchange.machine.processes import find_process
 from replicated_exchange.exchange.roll.compose import Compose
 from replicated_exchange.exchange.roll.hosts import Commanded, Supervised, Systemd
 from replicated_exchange.exchange.roll.kubernetes import Kubernetes
@@ -35,6 +38,7 @@ from replicated_exchange.exchange.roll.partitions import InTurn, plan_in_turn
 from replicated_exchange.exchange.roll.platform import Platform, RollInterrupted, RollStopped, roll
 from replicated_exchange.exchange.roll.steps import Steps
 from replicated_exchange.exchange.supervision.lifecycle import supervisor_environment
+from replicated_exchange.exchange.terminal.output import joined, report, tell, wants_json
 
 
 def _words(ctx: click.Context, param: click.Parameter, text: str | None) -> list[str]:

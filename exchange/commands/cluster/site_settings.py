@@ -12,7 +12,7 @@ import click
 
 from replicated_exchange.cluster.errors import no_node_answers
 from replicated_exchange.cluster.machine import system
-from replicated_exchange.cluster.membership import NOT_LEADING, Safety
+from replicated_exchange.cluster.members.membership import NOT_LEADING, Safety
 from replicated_exchange.cluster.settings import Address, WaitForDisk
 from replicated_exchange.cluster.sites import safety
 from replicated_exchange.cluster.sites.fence import FORMER_WITNESS, WITNESS
@@ -25,8 +25,8 @@ from replicated_exchange.exchange.commands.options import Failed, acting_verb, c
 from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.config.keys import HIGHEST_PORT
-from replicated_exchange.exchange.nodes import Nodes
-from replicated_exchange.exchange.output import joined, report, say, warn
+from replicated_exchange.exchange.connections.nodes import Nodes
+from replicated_exchange.exchange.terminal.output import joined, report, say, warn
 
 _POLL_S: Final = 0.2
 _ELECTION_S: Final = 5.0

@@ -13,12 +13,12 @@ from typing import Any, Final
 
 import click
 
-from replicated_exchange.cluster.directory import FILE_NAME as NODES_FILE
 from replicated_exchange.cluster.gaps import UNHELD, Gaps
-from replicated_exchange.cluster.identity import listed
 from replicated_exchange.cluster.machine import system
-from replicated_exchange.cluster.membership import Promotion
-from replicated_exchange.cluster.new_history import is_restored
+from replicated_exchange.cluster.members.identity import listed
+from replicated_exchange.cluster.members.membership import Promotion
+from replicated_exchange.cluster.network.directory import FILE_NAME as NODES_FILE
+from replicated_exchange.cluster.replication.new_history import is_restored
 from replicated_exchange.cluster.settings import Address, WaitForDisk
 from replicated_exchange.cluster.sites import promotion
 from replicated_exchange.cluster.sites.fence import WITNESS, Fence, write_fence
@@ -35,7 +35,7 @@ from replicated_exchange.cluster.sites.messages import Facts, Look, Question
 from replicated_exchange.cluster.storage.disk import RealDisk
 from replicated_exchange.cluster.storage.segment import JournalError
 from replicated_exchange.cluster.tools import admin
-from replicated_exchange.exchange import streams
+from replicated_exchange.exchange.checks.site_files import compare_sites
 from replicated_exchange.exchange.commands.cluster.site_settings import settings_at
 from replicated_exchange.exchange.commands.nodes import operator_name, reason
 from replicated_exchange.exchange.commands.options import (
@@ -55,10 +55,17 @@ from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.config.process_table import NODE
 from replicated_exchange.exchange.config.sites import check_here
-from replicated_exchange.exchange.nodes import Nodes
-from replicated_exchange.exchange.output import counted, joined, report, say, shown_zone, time_text
-from replicated_exchange.exchange.processes import running_pid
-from replicated_exchange.exchange.site_files import compare_sites
+from replicated_exchange.exchange.connections.nodes import Nodes
+from replicated_exchange.exchange.machine.processes import running_pid
+from replicated_exchange.exchange.terminal import streams
+from replicated_exchange.exchange.terminal.output import (
+    counted,
+    joined,
+    report,
+    say,
+    shown_zone,
+    time_text,
+)
 from replicated_exchange.gateway.operations.described import described, outcome_text
 from replicated_exchange.matching.types import Side
 from replicated_exchange.oms.events import EventKind
@@ -224,7 +231,7 @@ def _is_unheld(config: Config, leader_id: int) -> bool:
 def _warn_of_records(config: Config) -> list[str]:
     """Name and return the parts whose records at this site are incomplete. That stops no
     promotion, because trading does not depend on them."""
-    from replicated_exchange.exchange.exchange_ids import has_own_archive
+    from replicated_exchange.exchange.folders.exchange_ids import has_own_archive
     from replicated_exchange.exchange.records.posttrade_status import post_trade_status
 
     if config.addresses.posttrade is None:

@@ -30,7 +30,8 @@ from replicated_exchange.exchange.commands.options import (
     named_partition,
 )
 from replicated_exchange.exchange.config.file import Config
-from replicated_exchange.exchange.output import (
+from replicated_exchange.exchange.supervision.lifecycle import chosen_partitions
+from replicated_exchange.exchange.terminal.output import (
     Table,
     counted,
     print_json,
@@ -41,7 +42,6 @@ from replicated_exchange.exchange.output import (
     wants_json,
     warn,
 )
-from replicated_exchange.exchange.supervision.lifecycle import chosen_partitions
 from replicated_exchange.exchange.tracing.collector import Collector
 from replicated_exchange.exchange.tracing.spans import BESIDE, STAGES, Trace, summary
 

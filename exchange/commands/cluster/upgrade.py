@@ -7,8 +7,8 @@ from typing import Any, Final
 
 import click
 
-from replicated_exchange.cluster.identity import rules_text
 from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.members.identity import rules_text
 from replicated_exchange.cluster.tools import admin
 from replicated_exchange.exchange.commands.nodes import operator_name, reason
 from replicated_exchange.exchange.commands.options import (
@@ -23,11 +23,11 @@ from replicated_exchange.exchange.commands.partition_turns import home_last
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.config.process_table import NODE, Process
 from replicated_exchange.exchange.config.settings import has_https
-from replicated_exchange.exchange.http_client import build_of, leader_of
-from replicated_exchange.exchange.nodes import Nodes
-from replicated_exchange.exchange.output import Table, joined, report, warn
-from replicated_exchange.exchange.pairs import absent_among
+from replicated_exchange.exchange.connections.http_client import build_of, leader_of
+from replicated_exchange.exchange.connections.nodes import Nodes
+from replicated_exchange.exchange.connections.pairs import absent_among
 from replicated_exchange.exchange.roll.steps import active_rules, statuses_of
+from replicated_exchange.exchange.terminal.output import Table, joined, report, warn
 from replicated_exchange.oms.version import RULES_VERSION
 
 _FINISH_S: Final = 10.0

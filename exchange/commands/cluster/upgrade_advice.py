@@ -11,7 +11,6 @@ from typing import NamedTuple
 
 import click
 
-from replicated_exchange.exchange import streams
 from replicated_exchange.exchange.backups.saved_keys import MachineKeys, summary
 from replicated_exchange.exchange.commands.accounts.accounts import is_counted
 from replicated_exchange.exchange.commands.compliance.reference import names_of_nodes
@@ -21,9 +20,10 @@ from replicated_exchange.exchange.config.file import FILE_NAME, Config
 from replicated_exchange.exchange.config.instrument_names import names_in
 from replicated_exchange.exchange.config.keys import units_of
 from replicated_exchange.exchange.config.warnings import exchange_warnings
-from replicated_exchange.exchange.new_folder import PAYMENT_LIMIT
-from replicated_exchange.exchange.output import listed, say
-from replicated_exchange.exchange.personal_data import PersonalDataError
+from replicated_exchange.exchange.folders.new_folder import PAYMENT_LIMIT
+from replicated_exchange.exchange.folders.personal_data import PersonalDataError
+from replicated_exchange.exchange.terminal import streams
+from replicated_exchange.exchange.terminal.output import listed, say
 from replicated_exchange.oms.commands import (
     Command,
     CommandKind,

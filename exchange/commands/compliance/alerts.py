@@ -46,10 +46,17 @@ from replicated_exchange.exchange.commands.records.archive import (
 )
 from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.file import Config
-from replicated_exchange.exchange.nodes import Nodes
-from replicated_exchange.exchange.output import Table, counted, report, say, time_text, warn
+from replicated_exchange.exchange.connections.nodes import Nodes
 from replicated_exchange.exchange.records.alert_reader import AlertReader
-from replicated_exchange.exchange.typed_numbers import ungrouped
+from replicated_exchange.exchange.terminal.output import (
+    Table,
+    counted,
+    report,
+    say,
+    time_text,
+    warn,
+)
+from replicated_exchange.exchange.terminal.typed_numbers import ungrouped
 from replicated_exchange.oms.commands import Command
 from replicated_exchange.oms.operators.cases import NO_OUTCOME, OUTCOMES
 from replicated_exchange.oms.price import format_amount, format_price

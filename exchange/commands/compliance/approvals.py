@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from replicated_exchange.cluster.access import Role
+from replicated_exchange.cluster.members.access import Role
 from replicated_exchange.cluster.tools import admin
 from replicated_exchange.exchange.commands.clearing_reader import refusal_by_the_ledger
 from replicated_exchange.exchange.commands.dates import local_calendar
@@ -22,7 +22,7 @@ from replicated_exchange.exchange.commands.options import (
 from replicated_exchange.exchange.commands.parameters import selection_argument
 from replicated_exchange.exchange.commands.payments import ask_about
 from replicated_exchange.exchange.config.file import Config
-from replicated_exchange.exchange.output import Table, listed, report, say, time_text
+from replicated_exchange.exchange.terminal.output import Table, listed, report, say, time_text
 from replicated_exchange.gateway.all_partitions.nodes import unique_number
 from replicated_exchange.oms.commands import ApproveChange, CommandKind, SetApprovals
 from replicated_exchange.oms.operators.declaration import WARNING

@@ -27,8 +27,8 @@ from replicated_exchange.exchange.commands.nodes import operator_name, reason
 from replicated_exchange.exchange.commands.options import PATH, Failed, acting_verb, reraised
 from replicated_exchange.exchange.commands.users.notifications import record_destination
 from replicated_exchange.exchange.config.file import Config
-from replicated_exchange.exchange.output import counted, report
 from replicated_exchange.exchange.records.alert_reader import AlertReader
+from replicated_exchange.exchange.terminal.output import counted, report
 from replicated_exchange.oms.operators.cases import (
     FORMATS,
     OUTCOMES,

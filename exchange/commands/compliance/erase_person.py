@@ -29,7 +29,7 @@ from replicated_exchange.exchange.commands.options import (
     yes_option,
 )
 from replicated_exchange.exchange.config.file import Config
-from replicated_exchange.exchange.output import Table, counted, joined, report
+from replicated_exchange.exchange.terminal.output import Table, counted, joined, report
 from replicated_exchange.oms.commands import CommandKind, RevokeUser
 from replicated_exchange.oms.events.users import UserRole
 from replicated_exchange.oms.queries import catalog
@@ -38,7 +38,7 @@ from replicated_exchange.posttrade.consumer import Unavailable
 
 if TYPE_CHECKING:
     from replicated_exchange.exchange.commands.compliance.person_search import Search
-    from replicated_exchange.exchange.erasure import Erasure
+    from replicated_exchange.exchange.folders.erasure import Erasure
 
 _REMAINS: Final = "", "remaining: {what}", "  where: {where}", "  why: {why}", "  how long: {until}"
 _STAFF: Final = [each.name.lower() for each in STAFF_ROLES]
@@ -108,8 +108,8 @@ def erase_person(
     orders or obligations. Run it on each machine that has KYC records, short codes or
     notifications. It can be repeated, also after an interruption.
     """
-    from replicated_exchange.exchange import erasure as files
     from replicated_exchange.exchange.commands.compliance.person_search import Search
+    from replicated_exchange.exchange.folders import erasure as files
 
     if config.partition:
         raise click.UsageError("an erasure concerns all partitions: leave out --partition")
@@ -168,7 +168,7 @@ def _propose_revocations(config: Config, names: Sequence[str]) -> None:
 
 def _erase(config: Config, search: Search, paths: Sequence[Path]) -> None:
     """Each step can be repeated. The KYC records go last, because they lead to the short codes."""
-    from replicated_exchange.exchange import erasure as files
+    from replicated_exchange.exchange.folders import erasure as files
 
     others = (each["name"] for each in search.users if each["account"] not in search.accounts)
     names = files.as_options("--account", search.accounts) + files.as_options("--user", others)
@@ -224,7 +224,7 @@ def _counts_text(counts: dict[str, int]) -> str:
 
 def _elsewhere(config: Config, search: Search, in_use: Sequence[Path]) -> Iterator[str]:
     """The kinds of files that this machine lacks."""
-    from replicated_exchange.exchange.erasure import is_register
+    from replicated_exchange.exchange.folders.erasure import is_register
 
     again = "if another machine has one, run this command there too"
     if not any(map(is_register, in_use)):
@@ -249,8 +249,8 @@ def _elsewhere(config: Config, search: Search, in_use: Sequence[Path]) -> Iterat
 def _in_backups(
     config: Config, folders: Sequence[Path], erasure: Erasure, search: Search
 ) -> Iterator[str]:
-    from replicated_exchange.exchange import erasure as files
     from replicated_exchange.exchange.backups.manifest import is_backup
+    from replicated_exchange.exchange.folders import erasure as files
 
     for earlier in search.marks:  # the identities of an earlier run are known only by their entries
         if set(earlier.accounts) & set(erasure.accounts) or set(earlier.names) & set(erasure.names):

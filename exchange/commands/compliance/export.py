@@ -28,7 +28,7 @@ from replicated_exchange.exchange.commands.records.report import (
     selection_of,
 )
 from replicated_exchange.exchange.config.file import Config
-from replicated_exchange.exchange.output import counted, joined, report, warn
+from replicated_exchange.exchange.terminal.output import counted, joined, report, warn
 from replicated_exchange.oms.state.identifiers import Identifiers
 from replicated_exchange.posttrade.exports.cat import Cat
 from replicated_exchange.posttrade.exports.gaps import Gaps

@@ -15,7 +15,6 @@ import click
 
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.server.small_files import PRIVATE, write_file
-from replicated_exchange.exchange import streams
 from replicated_exchange.exchange.commands.dates import local_calendar
 from replicated_exchange.exchange.commands.nodes import (
     act,
@@ -40,8 +39,16 @@ from replicated_exchange.exchange.commands.options import (
 )
 from replicated_exchange.exchange.commands.payments import ask_about
 from replicated_exchange.exchange.config.file import Config
-from replicated_exchange.exchange.data_at_rest import check_encrypted
-from replicated_exchange.exchange.output import Table, counted, listed, report, time_text, warn
+from replicated_exchange.exchange.folders.data_at_rest import check_encrypted
+from replicated_exchange.exchange.terminal import streams
+from replicated_exchange.exchange.terminal.output import (
+    Table,
+    counted,
+    listed,
+    report,
+    time_text,
+    warn,
+)
 from replicated_exchange.oms.commands import CommandKind, NotePersonalData, SetKycStates
 from replicated_exchange.oms.events import EventKind
 from replicated_exchange.oms.events.kyc import (
@@ -55,7 +62,7 @@ from replicated_exchange.oms.queries import catalog
 from replicated_exchange.protocols.standard_webhooks import secret_of
 
 if TYPE_CHECKING:
-    from replicated_exchange.exchange.personal_data import PersonalData
+    from replicated_exchange.exchange.folders.personal_data import PersonalData
     from replicated_exchange.oms import answers
 
 _STATES: Final = {name: number for number, name in STATE_NAMES.items()}
@@ -192,7 +199,7 @@ def make_secret(file: Path) -> None:
 
 @contextmanager
 def _personal_data(config: Config) -> Iterator[PersonalData]:
-    from replicated_exchange.exchange.personal_data import PersonalData, PersonalDataError
+    from replicated_exchange.exchange.folders.personal_data import PersonalData, PersonalDataError
 
     with reraised(PersonalDataError, Failed):
         yield PersonalData(config.data_dir, config.kyc.mirrors)
@@ -271,7 +278,7 @@ def erase(config: Config, account: str, yes: bool) -> None:
     Users, mail addresses and short codes stay: `exchange compliance erase-person` erases them too.
     """
     from replicated_exchange.exchange.commands.compliance.retention_checks import owner_must_stay
-    from replicated_exchange.exchange.erasure import warn_of_saved_keys
+    from replicated_exchange.exchange.folders.erasure import warn_of_saved_keys
 
     facts = ask(config, catalog.KYC_OF, account) if account.isascii() else None
     if facts is not None and (reasons := owner_must_stay(config, facts)):

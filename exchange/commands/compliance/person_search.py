@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any, Final
 import click
 
 from replicated_exchange.cluster.machine import system
-from replicated_exchange.cluster.replica import Action
+from replicated_exchange.cluster.replication.replica import Action
 from replicated_exchange.exchange.commands.compliance.reference import identifiers_of_nodes
 from replicated_exchange.exchange.commands.compliance.retention_checks import (
     ENDED,
@@ -25,9 +25,9 @@ from replicated_exchange.exchange.commands.nodes import ask
 from replicated_exchange.exchange.commands.options import Failed
 from replicated_exchange.exchange.commands.users.users import named_rows, user_rows
 from replicated_exchange.exchange.config.file import Config
-from replicated_exchange.exchange.erasure import Erasure, read_marks
-from replicated_exchange.exchange.output import counted
-from replicated_exchange.exchange.personal_data import PersonalData, PersonalDataError
+from replicated_exchange.exchange.folders.erasure import Erasure, read_marks
+from replicated_exchange.exchange.folders.personal_data import PersonalData, PersonalDataError
+from replicated_exchange.exchange.terminal.output import counted
 from replicated_exchange.gateway.operations.described import described
 from replicated_exchange.oms.operators.outcomes import Outcome
 from replicated_exchange.oms.queries import catalog

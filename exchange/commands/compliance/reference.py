@@ -26,7 +26,14 @@ from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.file import Config, read_table
 from replicated_exchange.exchange.config.instrument_names import FROM_THE_START, name_rows, names_in
 from replicated_exchange.exchange.config.keys import LABEL, SYMBOL
-from replicated_exchange.exchange.output import Table, counted, joined, listed, report, warn
+from replicated_exchange.exchange.terminal.output import (
+    Table,
+    counted,
+    joined,
+    listed,
+    report,
+    warn,
+)
 from replicated_exchange.oms.commands import CommandKind, SetIdentifiers
 from replicated_exchange.oms.identifiers import (
     CAPACITIES,

@@ -11,9 +11,9 @@ from replicated_exchange.exchange.commands.clearing_reader import LedgerReader, 
 from replicated_exchange.exchange.commands.nodes import ask
 from replicated_exchange.exchange.commands.options import ExitWith, named_partition
 from replicated_exchange.exchange.config.file import Config
-from replicated_exchange.exchange.output import counted
 from replicated_exchange.exchange.records.alert_reader import AlertReader
 from replicated_exchange.exchange.records.all_stores import naming
+from replicated_exchange.exchange.terminal.output import counted
 from replicated_exchange.oms.events.kyc import KycState
 from replicated_exchange.oms.price import format_price
 from replicated_exchange.oms.queries import catalog

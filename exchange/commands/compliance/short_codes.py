@@ -39,8 +39,15 @@ from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.file import Config, read_table
 from replicated_exchange.exchange.config.keys import LABEL
 from replicated_exchange.exchange.config.process_table import POST_TRADE
-from replicated_exchange.exchange.data_at_rest import check_encrypted
-from replicated_exchange.exchange.output import Table, counted, listed, report, time_text, warn
+from replicated_exchange.exchange.folders.data_at_rest import check_encrypted
+from replicated_exchange.exchange.terminal.output import (
+    Table,
+    counted,
+    listed,
+    report,
+    time_text,
+    warn,
+)
 from replicated_exchange.oms.commands import CommandKind, NoteIdentities
 from replicated_exchange.oms.settlement_dates import date_text
 from replicated_exchange.oms.state.identifiers import Identifiers
@@ -299,7 +306,7 @@ def erase(config: Config, firm: str, code: str, register: Path | None, yes: bool
     Exports then lack this party. Backups and earlier exports still have it. To erase a person, use
     `exchange compliance erase-person`.
     """
-    from replicated_exchange.exchange.erasure import Erasure, leave_mark
+    from replicated_exchange.exchange.folders.erasure import Erasure, leave_mark
 
     with opened_register(config, register, writes=False) as codes:
         keys = tuple(each.key for each in codes.entries(firm, code) if each.kind != ERASED)

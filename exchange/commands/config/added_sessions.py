@@ -45,8 +45,8 @@ from replicated_exchange.exchange.config.file import (
 )
 from replicated_exchange.exchange.config.members import AccountSection
 from replicated_exchange.exchange.config.process_table import DROP_COPY, FIX
-from replicated_exchange.exchange.output import report, say
-from replicated_exchange.exchange.volumes import check_present
+from replicated_exchange.exchange.machine.volumes import check_present
+from replicated_exchange.exchange.terminal.output import report, say
 from replicated_exchange.gateway.fix.session_layer.settings import FixSessionSettings
 from replicated_exchange.oms.commands import CommandKind, SetSessionAccounts
 from replicated_exchange.oms.price import format_exactly

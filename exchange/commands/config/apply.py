@@ -11,9 +11,9 @@ from typing import Any, Final
 
 import click
 
-from replicated_exchange.cluster.access import EVERYBODY, OPERATOR, Role
 from replicated_exchange.cluster.codec import GRANT
 from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.members.access import EVERYBODY, OPERATOR, Role
 from replicated_exchange.cluster.tools import admin
 from replicated_exchange.exchange.commands.accounts.members import move_accounts, remove_clients
 from replicated_exchange.exchange.commands.compliance.approvals import rule_text, warn_of_one_person
@@ -63,16 +63,20 @@ from replicated_exchange.exchange.config.process_table import WEB, ProcessKind
 from replicated_exchange.exchange.config.risk import ledger_command
 from replicated_exchange.exchange.config.routing import routing_command
 from replicated_exchange.exchange.config.settings import AUTHORITY, first_grants, tls_settings
-from replicated_exchange.exchange.data_at_rest import check_encrypted, folders_of, temporary_folders
-from replicated_exchange.exchange.output import listed, report, say, warn
-from replicated_exchange.exchange.processes import running_pid
-from replicated_exchange.exchange.roll.control import SupervisorLink
-from replicated_exchange.exchange.supervision.lifecycle import supervisor_environment
-from replicated_exchange.exchange.volumes import (
+from replicated_exchange.exchange.folders.data_at_rest import (
+    check_encrypted,
+    folders_of,
+    temporary_folders,
+)
+from replicated_exchange.exchange.machine.processes import running_pid
+from replicated_exchange.exchange.machine.volumes import (
     check_present,
     is_cli_container,
     settings_warnings,
 )
+from replicated_exchange.exchange.roll.control import SupervisorLink
+from replicated_exchange.exchange.supervision.lifecycle import supervisor_environment
+from replicated_exchange.exchange.terminal.output import listed, report, say, warn
 from replicated_exchange.gateway.control import Refused
 from replicated_exchange.oms.commands import (
     ALL_OF_THE_FIRM,
@@ -410,7 +414,7 @@ def make_certificates(config: Config) -> None:
         return
     for name in (each.name_in_certificate for each in config.processes(WEB)):
         if not (folder / f"{name}.pem").exists():
-            from replicated_exchange.exchange.certificates import add_certificate
+            from replicated_exchange.exchange.folders.certificates import add_certificate
 
             try:
                 say(f"made {add_certificate(folder, name)}")

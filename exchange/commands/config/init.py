@@ -12,7 +12,6 @@ import click
 
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.server.admission.passwords import hash_password
-from replicated_exchange.exchange import streams
 from replicated_exchange.exchange.commands import options
 from replicated_exchange.exchange.commands.options import (
     PATH,
@@ -29,13 +28,15 @@ from replicated_exchange.exchange.config.keys import keys_of, toml_text
 from replicated_exchange.exchange.config.members import InstrumentSection
 from replicated_exchange.exchange.config.settings import AUTHORITY, certificate_names, trading_days
 from replicated_exchange.exchange.config.warnings import exchange_warnings, port_warnings, warnings
-from replicated_exchange.exchange.new_folder import (
+from replicated_exchange.exchange.folders.new_folder import (
     PASSWORDS,
     SPARES,
     WITH_ARCHIVE,
     write_exchange_folder,
 )
-from replicated_exchange.exchange.output import (
+from replicated_exchange.exchange.supervision.lifecycle import chosen_partitions
+from replicated_exchange.exchange.terminal import streams
+from replicated_exchange.exchange.terminal.output import (
     LONGEST_LIST,
     Table,
     config_rows,
@@ -46,7 +47,6 @@ from replicated_exchange.exchange.output import (
     say,
     wants_json,
 )
-from replicated_exchange.exchange.supervision.lifecycle import chosen_partitions
 from replicated_exchange.oms.commands.partitions import PARTITIONS_MAX
 from replicated_exchange.oms.events import TradingState
 from replicated_exchange.protocols.fix import NS_PER_SECOND
@@ -116,7 +116,7 @@ def init(
     changes |= {key: toml_text(value) for key, value in WITH_ARCHIVE.items() if archive}
     changes |= {key: toml_text(value) for key, value in SPARES.items() if spares}
     if tls:
-        from replicated_exchange.exchange.operators import check_name, login_name
+        from replicated_exchange.exchange.folders.operators import check_name, login_name
 
         operator = login_name() if operator is None else operator
         with reraised(ValueError, lambda problem: click.UsageError(f"--operator {problem}")):
@@ -196,8 +196,8 @@ def check_config(config: Config, processes: tuple[str, ...]) -> None:
     settings that are unsafe on a network. Warnings go to stderr, including differences from the
     configuration in a local cluster, which does not follow edits of the file.
     """
-    from replicated_exchange.exchange.certificates import certificates_of
-    from replicated_exchange.exchange.stored_configuration import check_feed_session
+    from replicated_exchange.exchange.checks.stored_configuration import check_feed_session
+    from replicated_exchange.exchange.folders.certificates import certificates_of
 
     partitions = chosen_partitions(config, options.named_partition())
     names = {e.full_name(name): (e, name) for e in partitions for name in certificate_names(e)}
@@ -231,7 +231,7 @@ def check_config(config: Config, processes: tuple[str, ...]) -> None:
 def _differences(config: Config) -> list[str]:
     """The differences between the file and the cluster on this machine."""
     from replicated_exchange.cluster.storage.segment import JournalError
-    from replicated_exchange.exchange.stored_configuration import held_on_this_machine
+    from replicated_exchange.exchange.checks.stored_configuration import held_on_this_machine
 
     try:
         held = held_on_this_machine(config)

@@ -21,8 +21,8 @@ from replicated_exchange.exchange.commands.nodes import (
 )
 from replicated_exchange.exchange.commands.options import Failed, acting_verb, cli
 from replicated_exchange.exchange.config.file import Config
-from replicated_exchange.exchange.node_queries import read_events
-from replicated_exchange.exchange.output import LONGEST_LIST, first_lines, report
+from replicated_exchange.exchange.connections.node_queries import read_events
+from replicated_exchange.exchange.terminal.output import LONGEST_LIST, first_lines, report
 from replicated_exchange.gateway.records.trade_history import KINDS, WHY_NOT, TradeHistory
 from replicated_exchange.oms.commands import BustTrade, Command, CommandKind
 from replicated_exchange.oms.events import (

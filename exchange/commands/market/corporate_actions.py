@@ -23,7 +23,13 @@ from replicated_exchange.exchange.commands.options import (
 )
 from replicated_exchange.exchange.commands.parameters import plain_price, selection_argument
 from replicated_exchange.exchange.config.file import Config
-from replicated_exchange.exchange.output import Table, counted, first_lines, report, wants_json
+from replicated_exchange.exchange.terminal.output import (
+    Table,
+    counted,
+    first_lines,
+    report,
+    wants_json,
+)
 from replicated_exchange.oms.accounts.corporate_action_entitlements import (
     CASH_DECIMALS,
     CASH_PER_UNIT,

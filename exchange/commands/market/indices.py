@@ -25,8 +25,8 @@ from replicated_exchange.exchange.commands.parameters import (
 )
 from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.file import Config
-from replicated_exchange.exchange.index_members import Row, row_of_word, rows_of_file
-from replicated_exchange.exchange.output import Table, counted, report
+from replicated_exchange.exchange.input_files.index_members import Row, row_of_word, rows_of_file
+from replicated_exchange.exchange.terminal.output import Table, counted, report
 from replicated_exchange.oms.commands import (
     AddIndex,
     ChangeIndex,

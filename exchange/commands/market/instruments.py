@@ -52,7 +52,7 @@ from replicated_exchange.exchange.config.file import Config, read_table
 from replicated_exchange.exchange.config.instrument_names import names_in
 from replicated_exchange.exchange.config.members import LARGEST_QUANTITY, InstrumentSection
 from replicated_exchange.exchange.config.risk import SecurityRow
-from replicated_exchange.exchange.output import Table, counted, joined, report, warn
+from replicated_exchange.exchange.terminal.output import Table, counted, joined, report, warn
 from replicated_exchange.oms import commands
 from replicated_exchange.oms.accounts.limits import Scope, Status
 from replicated_exchange.oms.commands import CommandKind, SetStatus, SetTradingState

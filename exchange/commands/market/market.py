@@ -36,7 +36,7 @@ from replicated_exchange.exchange.commands.options import (
 from replicated_exchange.exchange.commands.parameters import selection_argument
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.config.protection import protection_command
-from replicated_exchange.exchange.output import (
+from replicated_exchange.exchange.terminal.output import (
     Table,
     counted,
     first_lines,

@@ -12,7 +12,7 @@ from replicated_exchange.exchange.commands.options import acting_verb, cli, conf
 from replicated_exchange.exchange.commands.parameters import plain_price
 from replicated_exchange.exchange.commands.payments import ask_about
 from replicated_exchange.exchange.config.file import Config
-from replicated_exchange.exchange.output import Table, report
+from replicated_exchange.exchange.terminal.output import Table, report
 from replicated_exchange.matching.types import Side
 from replicated_exchange.oms.commands import CommandKind, CorrectFill, ResolveChild
 from replicated_exchange.oms.events.routing import OF_THE_ROUTER

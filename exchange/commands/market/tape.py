@@ -15,7 +15,6 @@ import click
 from replicated_exchange.cluster.gaps import Gap
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.settings import Address
-from replicated_exchange.exchange import streams
 from replicated_exchange.exchange.commands.options import (
     EXIT_OK,
     EXIT_PROBLEM,
@@ -28,13 +27,14 @@ from replicated_exchange.exchange.commands.options import (
 from replicated_exchange.exchange.config.errors import ConfigError, several
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.config.settings import line_settings
-from replicated_exchange.exchange.http_client import (
+from replicated_exchange.exchange.connections.http_client import (
     CONNECT_ERRORS,
     get_json,
     node_statuses,
     one_ready,
 )
-from replicated_exchange.exchange.output import print_json, print_table, say, wants_json
+from replicated_exchange.exchange.terminal import streams
+from replicated_exchange.exchange.terminal.output import print_json, print_table, say, wants_json
 from replicated_exchange.marketdata.settings import ITCH
 from replicated_exchange.marketdata.stream_client import StreamError, read_stream
 from replicated_exchange.marketdata.tools.tape import (

@@ -27,7 +27,7 @@ from replicated_exchange.exchange.commands.options import (
 )
 from replicated_exchange.exchange.commands.partition_turns import in_each_partition
 from replicated_exchange.exchange.config.file import Config
-from replicated_exchange.exchange.output import (
+from replicated_exchange.exchange.terminal.output import (
     Table,
     counted,
     first_lines,
@@ -353,7 +353,7 @@ async def _flush(config: Config, timeout_s: int | None) -> int:
 def replayed(found: Archive, at: int | None, moment: str | None) -> dict[str, Any]:
     """The facts of `exchange recovery replay` at an event, at a time, or else at the archive's
     end."""
-    from replicated_exchange.exchange.journals import describe
+    from replicated_exchange.exchange.folders.journals import describe
     from replicated_exchange.exchange.service.replicated import ExchangeService
     from replicated_exchange.posttrade.archive.history import counting
     from replicated_exchange.posttrade.archive.replay import NEVER, replay

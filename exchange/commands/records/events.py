@@ -13,7 +13,6 @@ from replicated_exchange.cluster.gaps import SHARD_NUMBERS
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.reader import EventReader, Position, ReadBatch
 from replicated_exchange.cluster.tools import admin
-from replicated_exchange.exchange import streams
 from replicated_exchange.exchange.commands.options import (
     Failed,
     cli,
@@ -24,8 +23,9 @@ from replicated_exchange.exchange.commands.options import (
 )
 from replicated_exchange.exchange.commands.parameters import emptiable_option
 from replicated_exchange.exchange.config.file import Config
-from replicated_exchange.exchange.nodes import Nodes
-from replicated_exchange.exchange.output import report
+from replicated_exchange.exchange.connections.nodes import Nodes
+from replicated_exchange.exchange.terminal import streams
+from replicated_exchange.exchange.terminal.output import report
 from replicated_exchange.oms.events.reference import reference_page
 from replicated_exchange.oms.events.schema import as_json, json_schema
 from replicated_exchange.oms.events.table import RECORDED, Category

@@ -33,9 +33,9 @@ from replicated_exchange.exchange.commands.options import (
 from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.file import Config, unicast_addresses
 from replicated_exchange.exchange.config.settings import line_settings
-from replicated_exchange.exchange.output import Table, report, say, warn
+from replicated_exchange.exchange.connections.serving_records import serving_process
 from replicated_exchange.exchange.records.posttrade_status import why_it_waits
-from replicated_exchange.exchange.serving_records import serving_process
+from replicated_exchange.exchange.terminal.output import Table, report, say, warn
 from replicated_exchange.marketdata.settings import LineSettings
 from replicated_exchange.marketdata.tools import replay as replays
 from replicated_exchange.oms.settlement_dates import date_text

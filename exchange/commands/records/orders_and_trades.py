@@ -11,12 +11,11 @@ from typing import Any, Final, TypeVar
 
 import click
 
-from replicated_exchange.cluster.access import OPERATOR
 from replicated_exchange.cluster.errors import ClientRefused, NoQuorum, Unreachable
 from replicated_exchange.cluster.gaps import SHARD_NUMBERS
 from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.members.access import OPERATOR
 from replicated_exchange.cluster.server.plain_text import no_formula
-from replicated_exchange.exchange import streams
 from replicated_exchange.exchange.commands.dates import (
     local_calendar,
     time_range,
@@ -33,7 +32,15 @@ from replicated_exchange.exchange.commands.options import (
 from replicated_exchange.exchange.commands.partition_scope import current_scope
 from replicated_exchange.exchange.commands.records.events import event_reader
 from replicated_exchange.exchange.config.file import Config
-from replicated_exchange.exchange.output import Table, report, say, time_text, wants_json, warn
+from replicated_exchange.exchange.terminal import streams
+from replicated_exchange.exchange.terminal.output import (
+    Table,
+    report,
+    say,
+    time_text,
+    wants_json,
+    warn,
+)
 from replicated_exchange.gateway.price_texts import average_text
 from replicated_exchange.gateway.records.log_search import LogSearch
 from replicated_exchange.gateway.records.open_orders import open_orders

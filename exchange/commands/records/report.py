@@ -15,7 +15,6 @@ import click
 from replicated_exchange.cluster.errors import ClientRefused, NoQuorum, Unreachable
 from replicated_exchange.cluster.machine import disk_steps, system
 from replicated_exchange.cluster.reader import EventReader
-from replicated_exchange.exchange import streams
 from replicated_exchange.exchange.commands.dates import (
     LOCAL_DATE,
     local_calendar,
@@ -38,9 +37,17 @@ from replicated_exchange.exchange.commands.options import (
 from replicated_exchange.exchange.commands.records.events import event_reader
 from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.file import Config
-from replicated_exchange.exchange.output import counted, say, tell, time_text, wants_json, warn
 from replicated_exchange.exchange.records.all_stores import naming
 from replicated_exchange.exchange.records.store_reader import StoreReader
+from replicated_exchange.exchange.terminal import streams
+from replicated_exchange.exchange.terminal.output import (
+    counted,
+    say,
+    tell,
+    time_text,
+    wants_json,
+    warn,
+)
 from replicated_exchange.oms.calendar import Calendar
 from replicated_exchange.oms.queries import catalog
 from replicated_exchange.oms.settlement_dates import date_text

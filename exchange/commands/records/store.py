@@ -22,7 +22,7 @@ from replicated_exchange.exchange.commands.partition_turns import in_each_partit
 from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.config.process_table import POST_TRADE
-from replicated_exchange.exchange.output import (
+from replicated_exchange.exchange.terminal.output import (
     Table,
     counted,
     report,
@@ -46,8 +46,8 @@ def store() -> None:
 
 
 def _location(config: Config) -> Location:
+    from replicated_exchange.exchange.connections.serving_records import of_serving
     from replicated_exchange.exchange.records.store_location import store_location
-    from replicated_exchange.exchange.serving_records import of_serving
 
     if not config.store.enabled:
         raise ConfigError("store.enabled", "is false, so this exchange has no store", "true")

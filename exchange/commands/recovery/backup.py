@@ -8,7 +8,6 @@ from typing import TYPE_CHECKING, Any, Final
 import click
 
 from replicated_exchange.cluster.machine import priority, system
-from replicated_exchange.exchange import streams
 from replicated_exchange.exchange.commands import options
 from replicated_exchange.exchange.commands.options import (
     PATH,
@@ -24,8 +23,15 @@ from replicated_exchange.exchange.commands.partition_turns import (
     home_last,
 )
 from replicated_exchange.exchange.config.file import Config
-from replicated_exchange.exchange.data_at_rest import Storage, check_unlocked
-from replicated_exchange.exchange.output import first_lines, joined, report, say, wants_json
+from replicated_exchange.exchange.folders.data_at_rest import Storage, check_unlocked
+from replicated_exchange.exchange.terminal import streams
+from replicated_exchange.exchange.terminal.output import (
+    first_lines,
+    joined,
+    report,
+    say,
+    wants_json,
+)
 
 if TYPE_CHECKING:
     from replicated_exchange.exchange.backups.encryption import Keys
@@ -218,7 +224,7 @@ def _reset(
 ) -> tuple[str | None, str | None, list[str]]:
     """Return the new places of the folders and of the archive, and the lines of the result."""
     from replicated_exchange.exchange.backups.process_folders import set_archive_aside, set_aside
-    from replicated_exchange.exchange.exchange_ids import has_own_archive
+    from replicated_exchange.exchange.folders.exchange_ids import has_own_archive
 
     names = [path.name for path in paths]
     try:

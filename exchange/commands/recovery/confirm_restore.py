@@ -10,12 +10,11 @@ from typing import TYPE_CHECKING, Any, Final
 
 import click
 
-from replicated_exchange.cluster.confirmed_losses import confirming_reason
 from replicated_exchange.cluster.errors import ClientRefused
 from replicated_exchange.cluster.gaps import SHARD_NUMBERS, Gap
 from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.replication.confirmed_losses import confirming_reason
 from replicated_exchange.cluster.tools import admin
-from replicated_exchange.exchange import streams
 from replicated_exchange.exchange.commands.nodes import (
     act_or_fail,
     ask_one,
@@ -37,9 +36,17 @@ from replicated_exchange.exchange.commands.records.events import event_reader
 from replicated_exchange.exchange.commands.recovery.backup import EXISTING, key_option, keys_in
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.config.process_table import POST_TRADE
-from replicated_exchange.exchange.data_at_rest import check_encrypted, temporary_folders
-from replicated_exchange.exchange.output import counted, joined, report, say, wants_json, warn
+from replicated_exchange.exchange.folders.data_at_rest import check_encrypted, temporary_folders
 from replicated_exchange.exchange.records.posttrade_status import post_trade_status
+from replicated_exchange.exchange.terminal import streams
+from replicated_exchange.exchange.terminal.output import (
+    counted,
+    joined,
+    report,
+    say,
+    wants_json,
+    warn,
+)
 from replicated_exchange.oms.operators.confirmations import CONFIRMING
 from replicated_exchange.oms.queries import catalog
 

@@ -20,7 +20,7 @@ from replicated_exchange.exchange.config.kafka import Kafka
 from replicated_exchange.exchange.config.kyc import KycSection
 from replicated_exchange.exchange.config.text_file import read_text_file
 from replicated_exchange.exchange.data_files import NO_ROUTER
-from replicated_exchange.exchange.personal_data import KEYS
+from replicated_exchange.exchange.folders.personal_data import KEYS
 from replicated_exchange.exchange.records.outside_records import archive_owner
 
 _MARK: Final = b"This exchange is a restored copy. It starts no router while this file exists.\n"

@@ -11,8 +11,14 @@ import click
 from replicated_exchange.exchange.commands.options import FILE, PATH, Failed, cli, config_verb
 from replicated_exchange.exchange.commands.recovery.backup import EXISTING, key_option, keys_in
 from replicated_exchange.exchange.config.file import Config
-from replicated_exchange.exchange.data_at_rest import check_encrypted, check_unlocked
-from replicated_exchange.exchange.output import first_lines, listed, report, time_text, warn
+from replicated_exchange.exchange.folders.data_at_rest import check_encrypted, check_unlocked
+from replicated_exchange.exchange.terminal.output import (
+    first_lines,
+    listed,
+    report,
+    time_text,
+    warn,
+)
 
 _include_option = click.option(
     "--include",
@@ -28,7 +34,7 @@ _include_option = click.option(
 @contextmanager
 def _explained() -> Iterator[None]:
     from replicated_exchange.exchange.backups.manifest import BackupError
-    from replicated_exchange.exchange.personal_data import PersonalDataError
+    from replicated_exchange.exchange.folders.personal_data import PersonalDataError
 
     try:
         yield

@@ -13,7 +13,7 @@ import click
 from replicated_exchange.cluster.gaps import ORIGIN_NS, PER_MS, Gap, base_of
 from replicated_exchange.exchange.commands.options import PATH
 from replicated_exchange.exchange.config.file import Config
-from replicated_exchange.exchange.output import counted, listed, say, time_text, warn
+from replicated_exchange.exchange.terminal.output import counted, listed, say, time_text, warn
 
 if TYPE_CHECKING:
     from replicated_exchange.exchange.backups.archived_moments import ArchivedMoments

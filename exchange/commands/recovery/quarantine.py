@@ -8,7 +8,6 @@ from typing import TYPE_CHECKING
 
 import click
 
-from replicated_exchange.exchange import streams
 from replicated_exchange.exchange.commands.nodes import act_or_fail
 from replicated_exchange.exchange.commands.options import (
     Failed,
@@ -20,12 +19,13 @@ from replicated_exchange.exchange.commands.options import (
     yes_option,
 )
 from replicated_exchange.exchange.config.file import Config
-from replicated_exchange.exchange.output import joined, report, wants_json
+from replicated_exchange.exchange.terminal import streams
+from replicated_exchange.exchange.terminal.output import joined, report, wants_json
 from replicated_exchange.oms.commands import CommandKind, EndQuarantine
 
 if TYPE_CHECKING:
     from replicated_exchange.cluster.storage.replay import Entry
-    from replicated_exchange.exchange.quarantine import Plan
+    from replicated_exchange.exchange.backups.quarantine import Plan
 
 
 @config_verb(cli, "recovery quarantine", "exchange recovery quarantine")
@@ -44,9 +44,9 @@ def quarantine(config: Config, resting: bool, undo: bool, force: bool, yes: bool
     shows what it would do, and asks. The nodes then reject that command and its repetitions, and
     carry out all others. Read "A command stops all nodes" in docs/operate/runbooks.md first.
     """
-    from replicated_exchange.cluster.amendment import end_log_with
+    from replicated_exchange.cluster.recovery.amendment import end_log_with
     from replicated_exchange.cluster.storage.segment import JournalError
-    from replicated_exchange.exchange.failed_nodes import forget_failure
+    from replicated_exchange.exchange.status.failed_nodes import forget_failure
 
     if undo and (resting or force):
         raise click.UsageError("--undo takes neither --resting nor --force")
@@ -77,9 +77,13 @@ def _new_entries(
     config: Config, folders: dict[int, Path], *, resting: bool, undo: bool
 ) -> tuple[dict[int, Entry], list[Plan]]:
     """The last entry that each node gets, and the different plans among them."""
-    from replicated_exchange.cluster.amendment import without_remedies
+    from replicated_exchange.cluster.recovery.amendment import without_remedies
     from replicated_exchange.cluster.tools.rescue import RescueError, stopped
-    from replicated_exchange.exchange.quarantine import NoAmendment, pending_amendment, plan_for
+    from replicated_exchange.exchange.backups.quarantine import (
+        NoAmendment,
+        pending_amendment,
+        plan_for,
+    )
     from replicated_exchange.exchange.service.replicated import ExchangeService
 
     entries: dict[int, Entry] = {}

@@ -7,14 +7,14 @@ from typing import Any
 
 import click
 
-from replicated_exchange.exchange import streams
 from replicated_exchange.exchange.commands import options
 from replicated_exchange.exchange.commands.options import Failed, check_nodes, cli, reraised
 from replicated_exchange.exchange.commands.partition_turns import check_one_partition
 from replicated_exchange.exchange.commands.recovery.backup import EXISTING, key_option, keys_in
 from replicated_exchange.exchange.commands.recovery.point_in_time import recovery_options, wish_of
 from replicated_exchange.exchange.config.file import Config
-from replicated_exchange.exchange.data_at_rest import check_start
+from replicated_exchange.exchange.folders.data_at_rest import check_start
+from replicated_exchange.exchange.terminal import streams
 
 
 @options.config_verb(cli, "restore", "exchange restore /backups/2026-10-01")

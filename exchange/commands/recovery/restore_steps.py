@@ -10,7 +10,6 @@ from typing import Any, Final, NamedTuple, NoReturn
 
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.server.small_files import PRIVATE, write_file
-from replicated_exchange.exchange import streams
 from replicated_exchange.exchange.backups import replacing
 from replicated_exchange.exchange.backups.destinations import announce_takeover, takeover_of
 from replicated_exchange.exchange.backups.holdings import answering_nodes
@@ -45,9 +44,13 @@ from replicated_exchange.exchange.config import added_sessions
 from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.file import FILE_NAME, Config, load
 from replicated_exchange.exchange.config.process_table import NODE
-from replicated_exchange.exchange.erasure import restore_warnings
+from replicated_exchange.exchange.folders.erasure import restore_warnings
 from replicated_exchange.exchange.lost_events.listing import undone_after
-from replicated_exchange.exchange.output import (
+from replicated_exchange.exchange.records.archive_flush import flush_briefly
+from replicated_exchange.exchange.records.archive_location import open_archive
+from replicated_exchange.exchange.supervision import lifecycle
+from replicated_exchange.exchange.terminal import streams
+from replicated_exchange.exchange.terminal.output import (
     config_words,
     joined,
     program,
@@ -56,9 +59,6 @@ from replicated_exchange.exchange.output import (
     tell,
     wants_json,
 )
-from replicated_exchange.exchange.records.archive_flush import flush_briefly
-from replicated_exchange.exchange.records.archive_location import open_archive
-from replicated_exchange.exchange.supervision import lifecycle
 
 _STOP_S: Final = 60
 _OTHER_NODES: Final = (

@@ -8,7 +8,6 @@ from pathlib import Path
 
 import click
 
-from replicated_exchange.exchange import streams
 from replicated_exchange.exchange.commands.options import (
     Failed,
     cli,
@@ -19,8 +18,9 @@ from replicated_exchange.exchange.commands.options import (
 )
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.data_files import ASIDE, PARTITIONS, process_of
-from replicated_exchange.exchange.output import joined, report, wants_json, warn
-from replicated_exchange.exchange.processes import running_pid
+from replicated_exchange.exchange.machine.processes import running_pid
+from replicated_exchange.exchange.terminal import streams
+from replicated_exchange.exchange.terminal.output import joined, report, wants_json, warn
 
 
 @config_verb(cli, "recovery set-aside", "exchange recovery set-aside gateway-fix")

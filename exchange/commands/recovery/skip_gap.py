@@ -16,7 +16,7 @@ from replicated_exchange.exchange.commands.options import (
 )
 from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.file import Config
-from replicated_exchange.exchange.output import report, say
+from replicated_exchange.exchange.terminal.output import report, say
 
 _SILENCE_S: Final = 60.0
 _EFFECTS: Final = {
@@ -46,7 +46,7 @@ def skip_gap(config: Config, yes: bool) -> None:
     period as incomplete. If an archive has the events, configure it instead. The post-trade process
     must run.
     """
-    from replicated_exchange.cluster.access import OPERATOR
+    from replicated_exchange.cluster.members.access import OPERATOR
     from replicated_exchange.exchange.records.store_reader import operators_port
     from replicated_exchange.posttrade.consumer import Unavailable
     from replicated_exchange.posttrade.reports import remote

@@ -9,7 +9,6 @@ import click
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.server.small_files import write_file
 from replicated_exchange.cluster.spares import WAITS
-from replicated_exchange.exchange import pairs
 from replicated_exchange.exchange.commands.options import (
     Failed,
     changing_verb,
@@ -20,8 +19,9 @@ from replicated_exchange.exchange.commands.options import (
 )
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.config.process_table import POST_TRADE
-from replicated_exchange.exchange.output import report, say
-from replicated_exchange.exchange.processes import find_process, running_pid
+from replicated_exchange.exchange.connections import pairs
+from replicated_exchange.exchange.machine.processes import find_process, running_pid
+from replicated_exchange.exchange.terminal.output import report, say
 
 _PATIENCE_S: Final = 30.0
 _POLL_S: Final = 0.2

@@ -16,7 +16,7 @@ from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.config.process_table import FIX, OUCH, WEB, Process
 from replicated_exchange.exchange.config.settings import clients_of
 from replicated_exchange.exchange.lost_events.effects import Item
-from replicated_exchange.exchange.output import joined
+from replicated_exchange.exchange.terminal.output import joined
 from replicated_exchange.gateway.all_partitions.nodes import AWAY
 from replicated_exchange.oms.accounts.limits import Scope
 from replicated_exchange.oms.commands import CommandKind

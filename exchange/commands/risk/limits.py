@@ -36,7 +36,7 @@ from replicated_exchange.exchange.commands.rates import BasisPoints
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.config.members import AccountSection
 from replicated_exchange.exchange.config.risk import ledger_command, margin_commands
-from replicated_exchange.exchange.output import Table, counted, joined, listed, report
+from replicated_exchange.exchange.terminal.output import Table, counted, joined, listed, report
 from replicated_exchange.oms.accounts.limits import (
     IN_MONEY,
     AccountType,

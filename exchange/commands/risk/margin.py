@@ -31,7 +31,7 @@ from replicated_exchange.exchange.commands.rates import (
 )
 from replicated_exchange.exchange.commands.risk.limits import risk
 from replicated_exchange.exchange.config.file import Config
-from replicated_exchange.exchange.output import Table, report, say, time_text
+from replicated_exchange.exchange.terminal.output import Table, report, say, time_text
 from replicated_exchange.oms.accounts.margin import (
     AMOUNTS,
     HIGHEST_RATE_BPS,

@@ -12,7 +12,7 @@ from replicated_exchange.exchange.commands.options import Failed, acting_verb
 from replicated_exchange.exchange.commands.rates import BasisPoints
 from replicated_exchange.exchange.commands.risk.limits import risk
 from replicated_exchange.exchange.config.file import Config
-from replicated_exchange.exchange.output import Table, report
+from replicated_exchange.exchange.terminal.output import Table, report
 from replicated_exchange.oms.commands import CommandKind, SetMark, SetMarkRules, SetPriceRules
 from replicated_exchange.oms.handlers.accounts import NOT_COUNTED
 from replicated_exchange.oms.price import BASIS_POINTS, format_amount, format_price

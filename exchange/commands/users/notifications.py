@@ -20,7 +20,7 @@ from replicated_exchange.exchange.commands.options import (
     yes_option,
 )
 from replicated_exchange.exchange.config.file import Config
-from replicated_exchange.exchange.output import Table, counted, report
+from replicated_exchange.exchange.terminal.output import Table, counted, report
 from replicated_exchange.oms.operators.cases import destination_note
 from replicated_exchange.posttrade.notifications.settings import FILE_NAME
 
@@ -42,7 +42,7 @@ def notifications() -> None:
 
 @contextmanager
 def _file(config: Config, *, erases: bool = False) -> Iterator[sqlite3.Connection]:
-    from replicated_exchange.exchange.serving_records import of_serving
+    from replicated_exchange.exchange.connections.serving_records import of_serving
     from replicated_exchange.posttrade.consumer import Unavailable
     from replicated_exchange.posttrade.gateway_port import Refusal
     from replicated_exchange.posttrade.notifications.database import Database

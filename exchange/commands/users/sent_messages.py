@@ -13,8 +13,8 @@ from replicated_exchange.exchange.commands.options import Failed
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.config.process_table import DROP_COPY, FIX
 from replicated_exchange.exchange.config.settings import clients_of
-from replicated_exchange.exchange.other_folders import data_folders
-from replicated_exchange.exchange.output import report, say
+from replicated_exchange.exchange.folders.other_folders import data_folders
+from replicated_exchange.exchange.terminal.output import report, say
 from replicated_exchange.gateway.fix.session_layer.store import SessionStore, store_path
 
 

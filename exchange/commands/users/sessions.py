@@ -33,18 +33,18 @@ from replicated_exchange.exchange.config.process_table import (
     ProcessKind,
 )
 from replicated_exchange.exchange.config.settings import clients_of
-from replicated_exchange.exchange.http_client import (
+from replicated_exchange.exchange.connections.http_client import (
     CONNECT_ERRORS,
     get_json,
     readiness,
     reload_gateway,
     tell_gateway,
 )
-from replicated_exchange.exchange.node_queries import configuration
-from replicated_exchange.exchange.output import Table, joined, listed, report, say
-from replicated_exchange.exchange.pairs import pair_of
-from replicated_exchange.exchange.processes import running_pid
-from replicated_exchange.exchange.volumes import seen_by
+from replicated_exchange.exchange.connections.node_queries import configuration
+from replicated_exchange.exchange.connections.pairs import pair_of
+from replicated_exchange.exchange.machine.processes import running_pid
+from replicated_exchange.exchange.machine.volumes import seen_by
+from replicated_exchange.exchange.terminal.output import Table, joined, listed, report, say
 from replicated_exchange.gateway.control import Refused
 
 Reloads: TypeAlias = dict[str, dict[str, Any]]

@@ -30,7 +30,8 @@ from replicated_exchange.exchange.commands.options import (
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.config.settings import WEB_FACTORS_KEY
 from replicated_exchange.exchange.data_files import SPARE_RECORDS
-from replicated_exchange.exchange.output import (
+from replicated_exchange.exchange.input_files.teams import team_key
+from replicated_exchange.exchange.terminal.output import (
     Table,
     counted,
     report,
@@ -39,7 +40,6 @@ from replicated_exchange.exchange.output import (
     wants_json,
     warn,
 )
-from replicated_exchange.exchange.teams import team_key
 from replicated_exchange.gateway.web.signup.digests import (
     AddressDigests,
     code_digest,
@@ -369,7 +369,7 @@ def set_address(config: Config, name: str, address: str, new_key: bool) -> None:
 
 def _announce_move(config: Config, name: str, address: str) -> str:
     """Let the post-trade process follow a change of address. Return the problem, or ""."""
-    from replicated_exchange.cluster.access import OPERATOR
+    from replicated_exchange.cluster.members.access import OPERATOR
     from replicated_exchange.exchange.records.store_reader import operators_port
     from replicated_exchange.posttrade.consumer import Unavailable
     from replicated_exchange.posttrade.reports import remote

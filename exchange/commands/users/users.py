@@ -32,8 +32,8 @@ from replicated_exchange.exchange.commands.options import (
 )
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.config.login import KEY_DAYS_MAX
-from replicated_exchange.exchange.node_queries import is_refusal
-from replicated_exchange.exchange.output import Table, report, tell, wants_json, warn
+from replicated_exchange.exchange.connections.node_queries import is_refusal
+from replicated_exchange.exchange.terminal.output import Table, report, tell, wants_json, warn
 from replicated_exchange.gateway.http.api_keys import NewKey, new_key
 from replicated_exchange.gateway.http.user_directory import has_last_users
 from replicated_exchange.gateway.login.subjects import forms_of

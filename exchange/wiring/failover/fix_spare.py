@@ -24,9 +24,9 @@ from replicated_exchange.cluster.spares import NameClaim
 from replicated_exchange.exchange.config import settings
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.config.process_table import FIX, Process
-from replicated_exchange.exchange.exchange_ids import exchange_of_gateway
-from replicated_exchange.exchange.nodes import Nodes
-from replicated_exchange.exchange.pairs import consent_path
+from replicated_exchange.exchange.connections.nodes import Nodes
+from replicated_exchange.exchange.connections.pairs import consent_path
+from replicated_exchange.exchange.folders.exchange_ids import exchange_of_gateway
 from replicated_exchange.exchange.wiring.failover.present_clients import PresentClients
 from replicated_exchange.exchange.wiring.failover.waiting_pages import waiting_pages
 from replicated_exchange.exchange.wiring.notes import notes_of

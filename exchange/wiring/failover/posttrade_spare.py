@@ -31,11 +31,11 @@ from replicated_exchange.cluster.sites.messages import Facts
 from replicated_exchange.cluster.spares import NameClaim
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.config.process_table import Process
+from replicated_exchange.exchange.connections.nodes import Nodes
+from replicated_exchange.exchange.connections.pairs import consent_path, consent_text
+from replicated_exchange.exchange.connections.serving_records import WAITING_PATHS
 from replicated_exchange.exchange.data_files import SERVED_MARK
-from replicated_exchange.exchange.nodes import Nodes
-from replicated_exchange.exchange.pairs import consent_path, consent_text
 from replicated_exchange.exchange.records import archive_location
-from replicated_exchange.exchange.serving_records import WAITING_PATHS
 from replicated_exchange.exchange.wiring import posttrade_parts
 from replicated_exchange.exchange.wiring.failover.records import WaitingRecords
 from replicated_exchange.exchange.wiring.failover.waiting_pages import waiting_pages

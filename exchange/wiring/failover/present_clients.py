@@ -17,7 +17,7 @@ from replicated_exchange.exchange.config import settings
 from replicated_exchange.exchange.config.errors import several
 from replicated_exchange.exchange.config.file import FILE_NAME, Config, change_mark
 from replicated_exchange.exchange.config.process_table import Process
-from replicated_exchange.exchange.pairs import consent_path, consent_text
+from replicated_exchange.exchange.connections.pairs import consent_path, consent_text
 from replicated_exchange.exchange.wiring.granted_clients import Grant, has_roles
 from replicated_exchange.gateway import grants
 from replicated_exchange.gateway.control import Refused

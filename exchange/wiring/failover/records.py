@@ -20,11 +20,11 @@ from replicated_exchange.cluster.errors import ClientRefused
 from replicated_exchange.cluster.reader import Piece, Position
 from replicated_exchange.cluster.server import bugs
 from replicated_exchange.cluster.sites.reader import SiteReader
-from replicated_exchange.exchange.active_rules import RulesCheck
+from replicated_exchange.exchange.checks.active_rules import RulesCheck
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.config.process_table import Process
-from replicated_exchange.exchange.exchange_ids import configured_exchange
-from replicated_exchange.exchange.nodes import Nodes
+from replicated_exchange.exchange.connections.nodes import Nodes
+from replicated_exchange.exchange.folders.exchange_ids import configured_exchange
 from replicated_exchange.exchange.records import archive_location
 from replicated_exchange.exchange.records.store_location import store_location
 from replicated_exchange.exchange.wiring import posttrade_parts

@@ -17,12 +17,12 @@ from typing import TYPE_CHECKING, Any, Final, Protocol
 from replicated_exchange.cluster.errors import ClientRefused, NoQuorum, Unreachable
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.machine.folders import make_folder
+from replicated_exchange.cluster.machine.waits import wait_at_most
 from replicated_exchange.cluster.server.failures import report_failure
 from replicated_exchange.cluster.server.small_files import write_file
 from replicated_exchange.cluster.sites.link import Links
 from replicated_exchange.cluster.sites.messages import Facts, Look
-from replicated_exchange.cluster.waits import wait_at_most
-from replicated_exchange.exchange.active_rules import RulesCheck
+from replicated_exchange.exchange.checks.active_rules import RulesCheck
 from replicated_exchange.exchange.config import settings
 from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.exposure import check_exposure
@@ -36,8 +36,8 @@ from replicated_exchange.exchange.config.process_table import (
 )
 from replicated_exchange.exchange.config.shared_keys import with_present_clients
 from replicated_exchange.exchange.config.sites import waiting_text
-from replicated_exchange.exchange.nodes import Nodes
-from replicated_exchange.exchange.serving_records import WAITING_PATHS
+from replicated_exchange.exchange.connections.nodes import Nodes
+from replicated_exchange.exchange.connections.serving_records import WAITING_PATHS
 from replicated_exchange.exchange.wiring.failover.waiting_pages import waiting_pages
 from replicated_exchange.exchange.wiring.races import first_of
 

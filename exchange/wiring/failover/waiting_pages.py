@@ -6,7 +6,7 @@ from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from typing import Any
 
-from replicated_exchange.cluster import process_metrics
+from replicated_exchange.cluster.monitoring import process_metrics
 from replicated_exchange.cluster.server.admission.tls import client_listener
 from replicated_exchange.cluster.server.http_library import web
 from replicated_exchange.cluster.server.http_server import HttpServer

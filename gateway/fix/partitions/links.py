@@ -14,8 +14,8 @@ from replicated_exchange.cluster.errors import ClientRefused
 from replicated_exchange.cluster.gaps import SHARD_NUMBERS
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.machine.timings import Timings
+from replicated_exchange.cluster.replication.traces import ClientTrace
 from replicated_exchange.cluster.server.tasks import Tasks
-from replicated_exchange.cluster.traces import ClientTrace
 from replicated_exchange.gateway.fix.session_layer.store import ProgressFile
 from replicated_exchange.gateway.order_entry import PastEvent
 from replicated_exchange.gateway.outage import OutageMonitor

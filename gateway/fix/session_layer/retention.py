@@ -8,7 +8,7 @@ from collections.abc import Collection
 from pathlib import Path
 from typing import Final, Protocol
 
-from replicated_exchange.cluster.long_stops import kept_from_s
+from replicated_exchange.cluster.clocks.long_stops import kept_from_s
 from replicated_exchange.gateway.fix.session_layer.closed_files import (
     FOLDER_SUFFIX,
     files_of,

@@ -57,8 +57,8 @@ from urllib.parse import quote
 from crc32c import crc32c
 
 from replicated_exchange import native
+from replicated_exchange.cluster.clocks.long_stops import kept_from_s
 from replicated_exchange.cluster.gaps import SHARD_NUMBERS
-from replicated_exchange.cluster.long_stops import kept_from_s
 from replicated_exchange.cluster.machine import system, write_behind
 from replicated_exchange.cluster.server.disk_reserve import RESERVE, new_file
 from replicated_exchange.cluster.server.small_files import is_missing_or_empty, write_file

@@ -15,7 +15,7 @@ from typing import Any, Final, NamedTuple, TypeAlias
 
 from replicated_exchange.cluster.client import EventBatch
 from replicated_exchange.cluster.machine import system
-from replicated_exchange.cluster.waits import wait_at_most
+from replicated_exchange.cluster.machine.waits import wait_at_most
 from replicated_exchange.gateway.control import Refused
 from replicated_exchange.gateway.fix.application.open_requests import NOTED_KINDS
 from replicated_exchange.gateway.fix.application.texts import news

@@ -12,8 +12,8 @@ from collections.abc import Awaitable, Callable, Collection
 from datetime import UTC
 from typing import Any, Final, Protocol
 
+from replicated_exchange.cluster.clocks.ticks import next_tick
 from replicated_exchange.cluster.machine import system
-from replicated_exchange.cluster.ticks import next_tick
 from replicated_exchange.cluster.tools.topology import topology
 from replicated_exchange.oms.queries import catalog
 

@@ -10,7 +10,7 @@ from contextlib import AsyncExitStack
 from typing import Any, Final
 
 from replicated_exchange.cluster.errors import NoQuorum, Unreachable
-from replicated_exchange.exchange.output import say
+from replicated_exchange.exchange.terminal.output import say
 from replicated_exchange.harness.bench.figures import Facts, host_facts
 from replicated_exchange.harness.bench.rig import temporary_exchange, with_durability
 from replicated_exchange.harness.bench.stalls.market import Market

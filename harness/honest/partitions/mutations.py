@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from replicated_exchange.cluster.outages import Outages
+from replicated_exchange.cluster.replication.outages import Outages
 from replicated_exchange.harness.honest.partitions.members import Promise
 from replicated_exchange.harness.honest.partitions.run import compare, with_outages
 from replicated_exchange.harness.simulation.mutations import Mutation, always, in_its_code, search

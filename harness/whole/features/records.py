@@ -8,8 +8,8 @@ from dataclasses import replace
 from typing import Any
 
 from replicated_exchange.exchange.config.process_table import POST_TRADE
+from replicated_exchange.exchange.connections.serving_records import of_serving
 from replicated_exchange.exchange.records.store_location import store_location
-from replicated_exchange.exchange.serving_records import of_serving
 from replicated_exchange.harness.whole.client import Rows
 from replicated_exchange.harness.whole.registry import after_rounds, tally, view
 from replicated_exchange.harness.whole.store_rows import rows_and_expected

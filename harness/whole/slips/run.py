@@ -14,7 +14,7 @@ from typing import Any, Final, TypeAlias
 from replicated_exchange.clients.fix_client import FixClient, new_order_single
 from replicated_exchange.embedded.ports import free_base_port
 from replicated_exchange.exchange.config.file import Config, load
-from replicated_exchange.exchange.new_folder import write_exchange_folder
+from replicated_exchange.exchange.folders.new_folder import write_exchange_folder
 from replicated_exchange.exchange.records.store_location import store_location
 from replicated_exchange.harness.campaigns import Outcome
 from replicated_exchange.harness.local import WITH_POST_TRADE

@@ -1,5 +1,5 @@
 /* The leader's check of submitted commands, without an object for each: SubmissionReader in
- * cluster/submissions.py is the reference, and describes the shapes. */
+ * cluster/client_port/submissions.py is the reference, and describes the shapes. */
 #include "codecs.h"
 
 enum {

@@ -18,7 +18,7 @@ from typing import Final
 from replicated_exchange.bars.series import Bar, Series
 from replicated_exchange.bars.shape import RECENT_BARS, RecentVolume
 from replicated_exchange.cluster.machine import system
-from replicated_exchange.cluster.waits import wait_at_most
+from replicated_exchange.cluster.machine.waits import wait_at_most
 from replicated_exchange.exchange.config.simulated_traders import SEATS
 from replicated_exchange.market.live.bar_path import BarPath, on_tick
 from replicated_exchange.market.live.bar_times import OwnTimes, PacedTimes

@@ -6,8 +6,8 @@ import asyncio
 from collections.abc import Callable
 from functools import partial
 
+from replicated_exchange.cluster.machine.waits import wait_at_most
 from replicated_exchange.cluster.server.http_library import aiohttp
-from replicated_exchange.cluster.waits import wait_at_most
 from replicated_exchange.market.live.bar_desk import BarDesk, Play
 from replicated_exchange.market.live.desk import Listing, Tick
 from replicated_exchange.market.live.driver import LOOK_S, SOON_S, Access, Connections, Plan

@@ -18,7 +18,7 @@ from replicated_exchange.exchange.commands.dates import is_date_alone, time_opti
 from replicated_exchange.exchange.commands.nodes import act_or_fail, ask, partition_with
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.config.members import InstrumentSection
-from replicated_exchange.exchange.output import counted
+from replicated_exchange.exchange.terminal.output import counted
 from replicated_exchange.market.live.bar_desk import Play
 from replicated_exchange.market.live.bar_history import before_slot, candle_files, store_past
 from replicated_exchange.market.live.bar_path import LOW_PRICE, on_tick

@@ -15,11 +15,11 @@ from typing import Any, Final, NamedTuple
 
 from replicated_exchange.clients.ouch_client import LoginRejected, OuchClient
 from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.machine.waits import wait_at_most
 from replicated_exchange.cluster.server.http_library import CLIENT_ERRORS, aiohttp
 from replicated_exchange.cluster.settings import Address
-from replicated_exchange.cluster.waits import wait_at_most
 from replicated_exchange.exchange.config.simulated_traders import SEATS
-from replicated_exchange.exchange.output import listed
+from replicated_exchange.exchange.terminal.output import listed
 from replicated_exchange.market.live.blotter import WINDOW, Blotter, CannotTrade
 from replicated_exchange.market.live.desk import Character, Desk, Listing, Tick
 from replicated_exchange.market.live.prices import Prices

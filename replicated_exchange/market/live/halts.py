@@ -10,7 +10,7 @@ from typing import Final
 
 from replicated_exchange.cluster.tools.admin import NoQuorum, Unreachable
 from replicated_exchange.exchange.config.file import Config
-from replicated_exchange.exchange.output import listed
+from replicated_exchange.exchange.terminal.output import listed
 from replicated_exchange.market.messages import SetState
 from replicated_exchange.oms.events import TradingState
 from replicated_exchange.oms.queries import catalog

@@ -15,10 +15,10 @@ from replicated_exchange.clients.tasks import cancel
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.server.http_library import aiohttp, tcp_connector
 from replicated_exchange.cluster.server.small_files import write_file
-from replicated_exchange.exchange import log
 from replicated_exchange.exchange.config.file import Config
-from replicated_exchange.exchange.processes import started_mark_path
-from replicated_exchange.exchange.traders_status import NAME, status_path, write_status
+from replicated_exchange.exchange.machine import log
+from replicated_exchange.exchange.machine.processes import started_mark_path
+from replicated_exchange.exchange.status.traders_status import NAME, status_path, write_status
 from replicated_exchange.market.live.bar_desk import Play
 from replicated_exchange.market.live.bar_driver import BarDriver
 from replicated_exchange.market.live.driver import Access, Connections, Driver, Plan

@@ -11,9 +11,9 @@ from collections.abc import Callable
 from functools import partial
 from typing import Final, TypeVar
 
-from replicated_exchange.cluster.access import EVERYBODY, Role
 from replicated_exchange.cluster.codec import GRANT
 from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.members.access import EVERYBODY, Role
 from replicated_exchange.cluster.tools import admin
 from replicated_exchange.exchange.commands.nodes import (
     act,
@@ -32,15 +32,15 @@ from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.config.members import LARGEST_QUANTITY, LARGEST_VALUE
 from replicated_exchange.exchange.config.process_table import OUCH, Process
 from replicated_exchange.exchange.config.simulated_traders import ACCOUNTS, PASSWORD_FILE, SESSIONS
-from replicated_exchange.exchange.http_client import (
+from replicated_exchange.exchange.connections.http_client import (
     CONNECT_ERRORS,
     get_json,
     is_ready,
     reload_gateway,
 )
-from replicated_exchange.exchange.output import counted, listed
-from replicated_exchange.exchange.processes import writing_to
-from replicated_exchange.exchange.traders_status import guard_of
+from replicated_exchange.exchange.machine.processes import writing_to
+from replicated_exchange.exchange.status.traders_status import guard_of
+from replicated_exchange.exchange.terminal.output import counted, listed
 from replicated_exchange.gateway.control import Refused
 from replicated_exchange.market.live.blotter import CannotTrade
 from replicated_exchange.oms.accounts.limits import AccountType

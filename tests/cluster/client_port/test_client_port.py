@@ -15,7 +15,6 @@ from node_stand_ins import FakeHost, batch
 from snapshot_lab import MemoryDisk
 from tls_lab import Certificates, free_address
 
-from replicated_exchange.cluster.access import Grant, Role
 from replicated_exchange.cluster.client_port import port as port_module
 from replicated_exchange.cluster.client_port.port import ClientPort
 from replicated_exchange.cluster.client_port.slots import (
@@ -26,6 +25,7 @@ from replicated_exchange.cluster.client_port.slots import (
 )
 from replicated_exchange.cluster.client_port.turns import SLICE_S
 from replicated_exchange.cluster.codec import NOT_YET, TEMPORARY, FrameKind, Refusal, frame
+from replicated_exchange.cluster.members.access import Grant, Role
 from replicated_exchange.cluster.runtime import LiveRuntime
 from replicated_exchange.cluster.server.tls import client_context, client_name
 from replicated_exchange.cluster.storage.event_store import EventStore

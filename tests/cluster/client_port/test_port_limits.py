@@ -34,7 +34,7 @@ async def is_open(reader: asyncio.StreamReader) -> bool:
 def test_one_address_with_many_silent_connections_pushes_out_its_own(
     port: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ):
-    monkeypatch.setattr("replicated_exchange.cluster.transport._HELLO_TIMEOUT_S", 60.0)
+    monkeypatch.setattr("replicated_exchange.cluster.network.transport._HELLO_TIMEOUT_S", 60.0)
 
     async def run() -> None:
         node = Node(node_settings(1, free_base_port(), tmp_path), ExchangeService, {})

@@ -14,8 +14,8 @@ import pytest
 import uvloop
 from node_process import node_settings
 
+from replicated_exchange.cluster.network.resolver import Resolver
 from replicated_exchange.cluster.node.node import Node
-from replicated_exchange.cluster.resolver import Resolver
 from replicated_exchange.cluster.server.failures import (
     handle_failures,
     report_failure,

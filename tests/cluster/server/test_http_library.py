@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from replicated_exchange.exchange.certificates import make_authority, save
+from replicated_exchange.exchange.folders.certificates import make_authority, save
 
 pytestmark = pytest.mark.slow
 

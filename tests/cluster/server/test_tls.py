@@ -16,15 +16,15 @@ from members import introduction, member
 from node_process import NODES, node_settings
 from tls_lab import Certificates, answer, free_address
 
-from replicated_exchange.cluster import transport
 from replicated_exchange.cluster.client import ClientRefused, ClusterClient, ConnectionState
 from replicated_exchange.cluster.codec import FrameReader, frame, unpack
+from replicated_exchange.cluster.network import transport
+from replicated_exchange.cluster.network.transport import PeerNetwork
 from replicated_exchange.cluster.node.node import Node
 from replicated_exchange.cluster.server import tls
 from replicated_exchange.cluster.server.tls import TlsError, client_context, server_context
 from replicated_exchange.cluster.settings import Address, NodeSettings, TlsSettings
 from replicated_exchange.cluster.tools import admin
-from replicated_exchange.cluster.transport import PeerNetwork
 from replicated_exchange.embedded.ports import free_base_port
 from replicated_exchange.exchange.service.replicated import ExchangeService
 from replicated_exchange.harness.deadlines import scaled

@@ -7,7 +7,7 @@ from contextlib import asynccontextmanager
 from embedded_sites import AT_BOTH_SITES, HOSTS, EmbeddedNetwork, EmbeddedPlace, reserved_base_port
 
 from replicated_exchange.exchange.config.file import with_learned
-from replicated_exchange.exchange.http_client import node_statuses
+from replicated_exchange.exchange.connections.http_client import node_statuses
 from replicated_exchange.harness.local import wait_for
 from replicated_exchange.harness.two_sites import write_site_folders
 

@@ -16,8 +16,8 @@ from replicated_exchange.cluster.sites.fence import WITNESS
 from replicated_exchange.cluster.sites.messages import Activity, Facts, Pledge
 from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.file import load
-from replicated_exchange.exchange.http_client import get_text
-from replicated_exchange.exchange.new_folder import write_exchange_folder
+from replicated_exchange.exchange.connections.http_client import get_text
+from replicated_exchange.exchange.folders.new_folder import write_exchange_folder
 
 pytestmark = pytest.mark.embedded
 READY = "automatic promotion: site west is ready"

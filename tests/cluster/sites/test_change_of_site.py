@@ -13,7 +13,7 @@ from support.resetting_client import ResettingClient
 from support.web_lab import WebLab, next_answer
 
 from replicated_exchange.cluster.server.http_library import aiohttp
-from replicated_exchange.exchange.http_client import is_ready
+from replicated_exchange.exchange.connections.http_client import is_ready
 from replicated_exchange.harness.local import wait_for
 from replicated_exchange.protocols.ouch50 import decode_outbound
 from replicated_exchange.protocols.ouch50_messages import EnterOrder

@@ -15,7 +15,7 @@ from embedded_sites import EmbeddedNetwork, embedded_sites
 from support.embedded import embedded_exchange
 from support.markdown import ROOT
 
-from replicated_exchange.cluster import process_metrics
+from replicated_exchange.cluster.monitoring import process_metrics
 from replicated_exchange.cluster.node import metrics
 from replicated_exchange.exchange.config.process_table import (
     FIX,
@@ -25,7 +25,7 @@ from replicated_exchange.exchange.config.process_table import (
     RELAY,
     WEB,
 )
-from replicated_exchange.exchange.http_client import get_json, get_text
+from replicated_exchange.exchange.connections.http_client import get_json, get_text
 from replicated_exchange.exchange.monitoring.rules import ALERTS, SUPERSEDED
 from replicated_exchange.exchange.wiring.running import build_labels
 from replicated_exchange.harness.local import WITH_WEB

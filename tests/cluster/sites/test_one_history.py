@@ -11,7 +11,7 @@ from embedded_sites import EmbeddedNetwork, embedded_sites
 
 from replicated_exchange.cluster.tools import admin
 from replicated_exchange.exchange.config.settings import client_tls, node_addresses
-from replicated_exchange.exchange.http_client import get_json, is_ready, node_statuses
+from replicated_exchange.exchange.connections.http_client import get_json, is_ready, node_statuses
 from replicated_exchange.harness.local import wait_for
 
 pytestmark = pytest.mark.embedded

@@ -9,7 +9,7 @@ import pytest
 from embedded_sites import EmbeddedNetwork, embedded_sites
 from support.resetting_client import ResettingClient
 
-from replicated_exchange.exchange.http_client import get_text, readiness
+from replicated_exchange.exchange.connections.http_client import get_text, readiness
 from replicated_exchange.exchange.records.store_location import store_location
 from replicated_exchange.harness.local import wait_for
 from replicated_exchange.harness.old_events import small_event_files

@@ -6,8 +6,12 @@ from random import Random
 import pytest
 
 from replicated_exchange.cluster.codec import pack, unpack
-from replicated_exchange.cluster.membership import Membership, Safety, membership_of
-from replicated_exchange.cluster.node_plans import added_member, planned, without_leavers
+from replicated_exchange.cluster.members.membership import Membership, Safety, membership_of
+from replicated_exchange.cluster.replication.node_plans import (
+    added_member,
+    planned,
+    without_leavers,
+)
 from replicated_exchange.cluster.settings import Address, WaitForDisk
 from replicated_exchange.cluster.sites import safety
 from replicated_exchange.cluster.sites.fence import FORMER_WITNESS, WITNESS

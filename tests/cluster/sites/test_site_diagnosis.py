@@ -7,8 +7,8 @@ import pytest
 from embedded_sites import EmbeddedNetwork, embedded_sites
 
 from replicated_exchange.cluster.settings import Address
+from replicated_exchange.exchange.connections.http_client import get_text
 from replicated_exchange.exchange.doctor.machine import Machine
-from replicated_exchange.exchange.http_client import get_text
 from replicated_exchange.harness.local import wait_for
 
 pytestmark = pytest.mark.embedded

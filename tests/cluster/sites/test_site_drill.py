@@ -26,7 +26,7 @@ from replicated_exchange.clients.fix_client import FixClient, new_order_single
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.server.http_library import aiohttp
 from replicated_exchange.exchange.config.keys import toml_text
-from replicated_exchange.exchange.http_client import get_json, is_ready, node_statuses
+from replicated_exchange.exchange.connections.http_client import get_json, is_ready, node_statuses
 from replicated_exchange.harness.deadlines import scaled
 from replicated_exchange.harness.local import wait_for
 from replicated_exchange.harness.machines import NoMachines

@@ -14,7 +14,7 @@ import pytest
 from click.testing import CliRunner
 
 from replicated_exchange.cluster.errors import Unreachable
-from replicated_exchange.cluster.membership import Promotion
+from replicated_exchange.cluster.members.membership import Promotion
 from replicated_exchange.cluster.server.tls import client_context
 from replicated_exchange.cluster.settings import Address, TlsSettings
 from replicated_exchange.cluster.sites import losses
@@ -27,12 +27,12 @@ from replicated_exchange.cluster.sites.witness_server import WitnessServer, Witn
 from replicated_exchange.cluster.storage.disk import RealDisk
 from replicated_exchange.cluster.storage.segment import JournalError
 from replicated_exchange.embedded.ports import free_base_port
-from replicated_exchange.exchange.certificates import make_certificates
 from replicated_exchange.exchange.commands import run
 from replicated_exchange.exchange.commands.options import ExitWith, cli
 from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.file import load, parse
-from replicated_exchange.exchange.http_client import get_json
+from replicated_exchange.exchange.connections.http_client import get_json
+from replicated_exchange.exchange.folders.certificates import make_certificates
 from replicated_exchange.exchange.supervision.supervisor import Supervisor
 from replicated_exchange.gateway.fix.restores import (
     is_acceptable,

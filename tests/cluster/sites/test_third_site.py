@@ -9,7 +9,7 @@ from site_nodes import AUTOMATIC, LEASE_S, THREE_SITES, Site, site_nodes
 from replicated_exchange.clients.fix_client import FixClient, new_order_single
 from replicated_exchange.exchange.config.file import load
 from replicated_exchange.exchange.config.keys import toml_text
-from replicated_exchange.exchange.http_client import get_json, is_ready
+from replicated_exchange.exchange.connections.http_client import get_json, is_ready
 from replicated_exchange.harness.local import wait_for
 
 pytestmark = pytest.mark.embedded

@@ -7,7 +7,7 @@ import pytest
 from embedded_sites import HOSTS
 from site_nodes import site_nodes
 
-from replicated_exchange.cluster.directory import FILE_NAME
+from replicated_exchange.cluster.network.directory import FILE_NAME
 
 pytestmark = pytest.mark.embedded
 WEST = HOSTS["west"]

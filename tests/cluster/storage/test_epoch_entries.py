@@ -11,8 +11,13 @@ import pytest
 
 from replicated_exchange.cluster.codec import STOP, ClientFrame, encode_batch, pack_commands
 from replicated_exchange.cluster.consensus.epochs import Epochs
-from replicated_exchange.cluster.identity import Identity, Introductions, PeerMismatch, PeerRemoved
-from replicated_exchange.cluster.membership import Member, Membership, change_command
+from replicated_exchange.cluster.members.identity import (
+    Identity,
+    Introductions,
+    PeerMismatch,
+    PeerRemoved,
+)
+from replicated_exchange.cluster.members.membership import Member, Membership, change_command
 from replicated_exchange.cluster.settings import Address
 from replicated_exchange.cluster.storage.epoch_entries import (
     FIRST_ENTRY,

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 from crc32c import crc32c
 
-from replicated_exchange.cluster.identity import Identity
+from replicated_exchange.cluster.members.identity import Identity
 from replicated_exchange.cluster.storage.disk import RealDisk
 from replicated_exchange.cluster.storage.marker import (
     FILE_NAME,

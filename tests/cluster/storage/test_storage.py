@@ -23,13 +23,13 @@ from storage_lab import (
 )
 from support.replayed_snapshots import make_snapshot
 
-from replicated_exchange.cluster.replica import SNAPSHOT_VERSION
+from replicated_exchange.cluster.replication.replica import SNAPSHOT_VERSION
 from replicated_exchange.cluster.snapshots.node_storage import NodeStorage
 from replicated_exchange.cluster.snapshots.rebuild import rebuild
 from replicated_exchange.cluster.snapshots.store import SnapshotError, SnapshotStore
 from replicated_exchange.cluster.storage.journal import Journal
 from replicated_exchange.cluster.storage.segment import JournalError
-from replicated_exchange.exchange.journals import describe
+from replicated_exchange.exchange.folders.journals import describe
 from replicated_exchange.exchange.service.replicated import ExchangeService
 from replicated_exchange.harness.simulation.disk import PowerLoss
 

@@ -14,8 +14,8 @@ from replicated_exchange.cluster.codec import (
     decode_client_frame,
     frame,
 )
-from replicated_exchange.cluster.directory import NodeDirectory
-from replicated_exchange.cluster.membership import Member, Membership
+from replicated_exchange.cluster.members.membership import Member, Membership
+from replicated_exchange.cluster.network.directory import NodeDirectory
 from replicated_exchange.cluster.settings import Address
 from replicated_exchange.cluster.tools import admin
 from replicated_exchange.cluster.tools.admin import Unreachable

@@ -10,7 +10,7 @@ import pytest
 from click.testing import CliRunner
 from rescue_lab import COMMITTED, DISK, ENTRIES, STORY, TERM, node_folder
 
-from replicated_exchange.cluster.new_history import TERM_STEP
+from replicated_exchange.cluster.replication.new_history import TERM_STEP
 from replicated_exchange.cluster.snapshots.install import MARKER
 from replicated_exchange.cluster.snapshots.node_storage import NodeFolders, NodeStorage
 from replicated_exchange.cluster.storage.journal import Journal

@@ -36,8 +36,8 @@ from replicated_exchange.exchange.cli import cli
 from replicated_exchange.exchange.commands.options import ExitWith
 from replicated_exchange.exchange.config.file import load
 from replicated_exchange.exchange.config.sections import Addresses
-from replicated_exchange.exchange.http_client import get_json
-from replicated_exchange.exchange.new_folder import write_exchange_folder
+from replicated_exchange.exchange.connections.http_client import get_json
+from replicated_exchange.exchange.folders.new_folder import write_exchange_folder
 from replicated_exchange.exchange.service.replicated import ExchangeService
 from replicated_exchange.gateway.fix.session_layer.store import SessionStore
 from replicated_exchange.harness.deadlines import scaled

@@ -5,7 +5,7 @@ from __future__ import annotations
 from replicated_exchange.cluster.tools import admin
 from replicated_exchange.exchange.backups import make
 from replicated_exchange.exchange.config.file import load
-from replicated_exchange.exchange.new_folder import write_exchange_folder
+from replicated_exchange.exchange.folders.new_folder import write_exchange_folder
 
 
 async def test_the_only_node_gets_more_time(tmp_path, monkeypatch):

@@ -18,8 +18,8 @@ from replicated_exchange.exchange.backups import restore
 from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.file import load
 from replicated_exchange.exchange.config.process_table import ROUTER
-from replicated_exchange.exchange.new_folder import write_exchange_folder
-from replicated_exchange.exchange.personal_data import PersonalData
+from replicated_exchange.exchange.folders.new_folder import write_exchange_folder
+from replicated_exchange.exchange.folders.personal_data import PersonalData
 from replicated_exchange.exchange.records.archive_flush import flush_briefly, last_event, shortfall
 from replicated_exchange.exchange.supervision import lifecycle
 from replicated_exchange.harness.deadlines import scaled

@@ -17,7 +17,7 @@ from replicated_exchange.cluster.errors import ClientRefused
 from replicated_exchange.cluster.reader import EventReader, Position
 from replicated_exchange.cluster.server.http_library import aiohttp
 from replicated_exchange.exchange.config.settings import line_settings, node_addresses
-from replicated_exchange.exchange.http_client import get_json, is_ready
+from replicated_exchange.exchange.connections.http_client import get_json, is_ready
 from replicated_exchange.gateway.http.errors import Code
 from replicated_exchange.gateway.web.alpaca.ids import order_uuid
 from replicated_exchange.harness.deadlines import scaled

@@ -7,8 +7,8 @@ from support.embedded import new_embedded_exchange, started, verb
 
 from replicated_exchange.embedded.fibers import in_fiber
 from replicated_exchange.exchange.config.file import load
-from replicated_exchange.exchange.erasure import Erasure, leave_mark, read_marks
-from replicated_exchange.exchange.personal_data import PersonalData
+from replicated_exchange.exchange.folders.erasure import Erasure, leave_mark, read_marks
+from replicated_exchange.exchange.folders.personal_data import PersonalData
 from replicated_exchange.gateway.http.tokens import read_or_make_key
 
 pytestmark = pytest.mark.embedded

@@ -10,12 +10,12 @@ from click.testing import CliRunner, Result
 from edited_files import set_key
 
 from replicated_exchange.cluster.tools import admin
-from replicated_exchange.exchange import exchange_ids
-from replicated_exchange.exchange.certificates import certificates_of
 from replicated_exchange.exchange.cli import cli
 from replicated_exchange.exchange.commands.options import ExitWith
 from replicated_exchange.exchange.config.file import load
-from replicated_exchange.exchange.new_folder import write_exchange_folder
+from replicated_exchange.exchange.folders import exchange_ids
+from replicated_exchange.exchange.folders.certificates import certificates_of
+from replicated_exchange.exchange.folders.new_folder import write_exchange_folder
 
 GRANTS = {
     "bob": {"role": "nobody", "sessions": []},

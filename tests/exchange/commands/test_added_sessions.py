@@ -13,11 +13,11 @@ from support.new_members import reports_of_a_trade
 from support.spare_lab import spare_lab
 
 from replicated_exchange.clients.fix_client import FixClient, FixClientError
-from replicated_exchange.exchange import volumes
 from replicated_exchange.exchange.config import added_sessions, location
 from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.file import load
-from replicated_exchange.exchange.processes import pid_file
+from replicated_exchange.exchange.machine import volumes
+from replicated_exchange.exchange.machine.processes import pid_file
 from replicated_exchange.harness.fix_subscriber import FixSubscriber, subscription
 
 MORE = """

@@ -14,7 +14,7 @@ from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.file import load
 from replicated_exchange.exchange.config.growth import with_new_partition
 from replicated_exchange.exchange.config.settings import client_tls, node_addresses
-from replicated_exchange.exchange.new_folder import write_exchange_folder
+from replicated_exchange.exchange.folders.new_folder import write_exchange_folder
 from replicated_exchange.oms.commands import CommandKind as Kind
 from replicated_exchange.protocols.ouch50_messages import EnterOrder
 

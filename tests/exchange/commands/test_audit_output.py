@@ -7,7 +7,7 @@ import pytest
 from support.embedded import embedded_exchange
 
 from replicated_exchange.exchange.commands.audit.audit import paragraphs
-from replicated_exchange.exchange.table_style import styled
+from replicated_exchange.exchange.terminal.table_style import styled
 
 
 def test_a_long_action_gets_the_whole_width():

@@ -18,16 +18,16 @@ import pytest
 from roll_lab import longest_gap_ms, measured, under_load, verb
 from support.embedded import EmbeddedExchange, embedded_exchange, started
 
-from replicated_exchange.cluster.directory import FILE_NAME
+from replicated_exchange.cluster.network.directory import FILE_NAME
 from replicated_exchange.cluster.reader import EventReader
 from replicated_exchange.exchange.commands.options import ExitWith
 from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.file import load, with_learned
 from replicated_exchange.exchange.config.process_table import NODE
 from replicated_exchange.exchange.config.settings import node_addresses
-from replicated_exchange.exchange.exchange_ids import learn_nodes
-from replicated_exchange.exchange.http_client import is_ready
-from replicated_exchange.exchange.processes import running_pid
+from replicated_exchange.exchange.connections.http_client import is_ready
+from replicated_exchange.exchange.folders.exchange_ids import learn_nodes
+from replicated_exchange.exchange.machine.processes import running_pid
 from replicated_exchange.harness.drill.story import Drill
 from replicated_exchange.harness.local import (
     LocalExchange,

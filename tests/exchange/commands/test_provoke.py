@@ -14,7 +14,7 @@ from replicated_exchange.clients.fix_client import FixClient, new_order_single
 from replicated_exchange.cluster.server.admission.tls import ListenerTls
 from replicated_exchange.exchange.config.process_table import FIX
 from replicated_exchange.exchange.config.settings import session_gateway_settings
-from replicated_exchange.exchange.http_client import get_json, is_ready
+from replicated_exchange.exchange.connections.http_client import get_json, is_ready
 from replicated_exchange.gateway.fix.faults.enabling import members_problem
 from replicated_exchange.harness.local import wait_for
 

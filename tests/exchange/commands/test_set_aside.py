@@ -29,7 +29,7 @@ _NOT_ABOUT_DATA = (
     "exchange/config/",
     "exchange/doctor/",
     "exchange/commands/cluster/monitoring.py",
-    "exchange/command_list.py",
+    "exchange/command_line/command_list.py",
 )
 """These speak of lines of the configuration, of other programs and of generated files. The last is
 generated from docstrings."""

@@ -8,7 +8,7 @@ from support.embedded import EmbeddedExchange, started, verb
 
 from replicated_exchange.exchange.commands import payments
 from replicated_exchange.exchange.commands.cluster import upgrade
-from replicated_exchange.exchange.new_folder import PAYMENT_LIMIT
+from replicated_exchange.exchange.folders.new_folder import PAYMENT_LIMIT
 
 pytestmark = pytest.mark.embedded
 

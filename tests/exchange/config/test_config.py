@@ -26,8 +26,8 @@ from replicated_exchange.exchange.config.settings import (
     tls_settings,
 )
 from replicated_exchange.exchange.config.text import default_text
-from replicated_exchange.exchange.new_folder import write_exchange_folder
-from replicated_exchange.exchange.output import config_rows
+from replicated_exchange.exchange.folders.new_folder import write_exchange_folder
+from replicated_exchange.exchange.terminal.output import config_rows
 from replicated_exchange.oms.accounts.limits import AccountType
 from replicated_exchange.oms.commands import CommandKind
 from replicated_exchange.oms.events import TradingState

@@ -16,7 +16,7 @@ from replicated_exchange.exchange.config.file import Config, parse
 from replicated_exchange.exchange.config.settings import node_settings, trading_days
 from replicated_exchange.exchange.config.trading_day import early_closing, phases
 from replicated_exchange.exchange.config.warnings import exchange_warnings
-from replicated_exchange.exchange.new_folder import write_exchange_folder
+from replicated_exchange.exchange.folders.new_folder import write_exchange_folder
 from replicated_exchange.oms.commands import CommandKind
 from replicated_exchange.oms.events import TradingState
 

@@ -18,13 +18,13 @@ from support.replayed_snapshots import make_snapshot
 from replicated_exchange.cluster.codec import ClientFrame, encode_batch, pack_commands
 from replicated_exchange.cluster.storage.disk import RealDisk
 from replicated_exchange.cluster.storage.journal import Journal
+from replicated_exchange.exchange.checks.stored_configuration import stored_configuration
 from replicated_exchange.exchange.config.differences import DIFFERS, differences, unknown_sessions
 from replicated_exchange.exchange.config.file import Config, load, parse
 from replicated_exchange.exchange.config.protection import Protection, protection_command
 from replicated_exchange.exchange.config.routing import VenueSection
 from replicated_exchange.exchange.config.settings import node_settings
-from replicated_exchange.exchange.new_folder import write_exchange_folder
-from replicated_exchange.exchange.stored_configuration import stored_configuration
+from replicated_exchange.exchange.folders.new_folder import write_exchange_folder
 from replicated_exchange.oms.commands import Command, CommandKind
 from replicated_exchange.oms.state.replicated_configuration import (
     ReplicatedConfiguration,

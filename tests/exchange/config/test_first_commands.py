@@ -8,7 +8,7 @@ from support.partitioned import START_NS, plain
 from replicated_exchange.exchange.config.file import load
 from replicated_exchange.exchange.config.instrument_names import first_name_commands, names_in
 from replicated_exchange.exchange.config.settings import first_commands
-from replicated_exchange.exchange.new_folder import write_exchange_folder
+from replicated_exchange.exchange.folders.new_folder import write_exchange_folder
 from replicated_exchange.exchange.service.partitions import with_names
 from replicated_exchange.exchange.service.replicated import ExchangeService
 from replicated_exchange.oms.commands import CommandKind

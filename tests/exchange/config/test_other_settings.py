@@ -19,8 +19,8 @@ from support.embedded import (
 from replicated_exchange.clients.fix_client import FixClient
 from replicated_exchange.embedded.ports import free_base_port
 from replicated_exchange.exchange.config.file import load
-from replicated_exchange.exchange.http_client import get_json
-from replicated_exchange.exchange.new_folder import write_exchange_folder
+from replicated_exchange.exchange.connections.http_client import get_json
+from replicated_exchange.exchange.folders.new_folder import write_exchange_folder
 from replicated_exchange.harness.local import wait_for
 
 

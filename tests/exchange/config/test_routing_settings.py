@@ -9,10 +9,10 @@ from pathlib import Path
 
 import pytest
 
-from replicated_exchange.cluster.access import Denied, Grant, Role, check_submission
 from replicated_exchange.cluster.codec import OPERATE, ClientFrame, encode_batch, pack_commands
-from replicated_exchange.cluster.replica import Replica
-from replicated_exchange.cluster.upgrades import TooNew, Upgrades
+from replicated_exchange.cluster.members.access import Denied, Grant, Role, check_submission
+from replicated_exchange.cluster.replication.replica import Replica
+from replicated_exchange.cluster.replication.upgrades import TooNew, Upgrades
 from replicated_exchange.exchange.config.differences import has_other_routing
 from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.exposure import findings

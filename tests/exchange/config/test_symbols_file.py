@@ -198,7 +198,9 @@ def test_what_thousands_of_instruments_did_is_a_line(
     async def running(*_: Any) -> dict[int, str]:
         return {}  # the default ports may be those of somebody's exchange
 
-    monkeypatch.setattr("replicated_exchange.exchange.exchange_ids.running_exchanges", running)
+    monkeypatch.setattr(
+        "replicated_exchange.exchange.folders.exchange_ids.running_exchanges", running
+    )
     monkeypatch.setattr(admin, "submit_operator_command", submit)
     monkeypatch.setattr(admin, "ask_leader", market)
     halted = run("market", "halt", "--config", large)

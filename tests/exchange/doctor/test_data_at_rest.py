@@ -24,10 +24,10 @@ from replicated_exchange.exchange.cli import cli
 from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.file import Config, load, resolved
 from replicated_exchange.exchange.config.process_table import NODE
-from replicated_exchange.exchange.data_at_rest import Storage, check_start
 from replicated_exchange.exchange.exit_codes import exit_code_of
-from replicated_exchange.exchange.new_folder import write_exchange_folder
-from replicated_exchange.exchange.processes import check_data_dir
+from replicated_exchange.exchange.folders.data_at_rest import Storage, check_start
+from replicated_exchange.exchange.folders.new_folder import write_exchange_folder
+from replicated_exchange.exchange.machine.processes import check_data_dir
 from replicated_exchange.exchange.supervision.lifecycle import own_pids
 from replicated_exchange.harness.deadlines import scaled
 from replicated_exchange.harness.local import local_exchange

@@ -21,14 +21,14 @@ from doctor_lab import CORES, CPUS, TUNING, failures, limits_text, machine_in, t
 
 from replicated_exchange.cluster.machine.build import run_module
 from replicated_exchange.embedded.ports import free_base_port, free_port
-from replicated_exchange.exchange import certificates
 from replicated_exchange.exchange.cli import cli
 from replicated_exchange.exchange.config.file import load
 from replicated_exchange.exchange.config.process_table import POST_TRADE
 from replicated_exchange.exchange.doctor import clock, cores, disk, peers
 from replicated_exchange.exchange.doctor.examination import NAMES, examine, named
 from replicated_exchange.exchange.doctor.machine import Machine
-from replicated_exchange.exchange.new_folder import write_exchange_folder
+from replicated_exchange.exchange.folders import certificates
+from replicated_exchange.exchange.folders.new_folder import write_exchange_folder
 from replicated_exchange.harness.deadlines import scaled
 
 OF_FILES = (

@@ -14,11 +14,11 @@ import pytest
 from support.embedded import embedded_exchange, new_embedded_exchange, started
 from support.web_lab import TWO_GATEWAYS
 
-from replicated_exchange.cluster.availability import Availability
 from replicated_exchange.cluster.consensus.member import Consensus
 from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.monitoring.availability import Availability
 from replicated_exchange.cluster.storage.disk import RealDisk
-from replicated_exchange.exchange.http_client import get_text
+from replicated_exchange.exchange.connections.http_client import get_text
 from replicated_exchange.harness.local import WITH_FIX_SPARES
 
 pytestmark = pytest.mark.embedded

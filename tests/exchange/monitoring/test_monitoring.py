@@ -11,7 +11,7 @@ from prometheus_client.parser import text_string_to_metric_families
 from support.embedded import EmbeddedExchange, embedded_exchange
 
 from replicated_exchange.clients.fix_client import FixClient
-from replicated_exchange.exchange.http_client import get_json, get_text, is_ready
+from replicated_exchange.exchange.connections.http_client import get_json, get_text, is_ready
 from replicated_exchange.harness.local import wait_for
 from replicated_exchange.harness.trading.ledger import Ledger
 

@@ -10,8 +10,8 @@ import yaml
 from click.testing import CliRunner
 
 from replicated_exchange.exchange.cli import cli
+from replicated_exchange.exchange.folders.new_folder import write_exchange_folder
 from replicated_exchange.exchange.monitoring.files import yaml_text
-from replicated_exchange.exchange.new_folder import write_exchange_folder
 
 MACHINES = {"addresses.node_http": '["10.7.0.1:7201", "10.7.0.2:7202", "node3.example:7203"]'}
 

@@ -16,9 +16,9 @@ from replicated_exchange.clients.fix_client import FixClient
 from replicated_exchange.cluster.settings import Address
 from replicated_exchange.embedded.ports import free_base_port
 from replicated_exchange.exchange.config.file import Config, load
-from replicated_exchange.exchange.http_client import get_json, is_ready
-from replicated_exchange.exchange.new_folder import write_exchange_folder
-from replicated_exchange.exchange.processes import running_pid
+from replicated_exchange.exchange.connections.http_client import get_json, is_ready
+from replicated_exchange.exchange.folders.new_folder import write_exchange_folder
+from replicated_exchange.exchange.machine.processes import running_pid
 from replicated_exchange.exchange.supervision import supervisor
 from replicated_exchange.harness.deadlines import scaled
 from replicated_exchange.harness.local import LocalExchange, local_exchange, wait_for
@@ -285,7 +285,7 @@ async def test_orders_are_accepted_and_announced_while_market_data_is_not_ready(
         is_late = address == config.addresses.marketdata_http[0] and not books_are_complete.is_set()
         return "" if not is_late and await is_ready(address) else "late"
 
-    monkeypatch.setattr("replicated_exchange.exchange.pairs.readiness", ready)
+    monkeypatch.setattr("replicated_exchange.exchange.connections.pairs.readiness", ready)
 
     up = asyncio.create_task(supervisor.Supervisor(config, emit=told.append).run())
     await wait_for(lambda: told or up.done(), "orders are accepted", 30)

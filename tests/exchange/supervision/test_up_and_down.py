@@ -21,10 +21,10 @@ from replicated_exchange.embedded.ports import free_base_port
 from replicated_exchange.exchange.cli import cli
 from replicated_exchange.exchange.config.file import load
 from replicated_exchange.exchange.exit_codes import exit_code_of
-from replicated_exchange.exchange.log import LogFile
-from replicated_exchange.exchange.log_reader import LogReader
-from replicated_exchange.exchange.new_folder import write_exchange_folder
-from replicated_exchange.exchange.processes import check_data_dir, pid_path, running_pid
+from replicated_exchange.exchange.folders.new_folder import write_exchange_folder
+from replicated_exchange.exchange.machine.log import LogFile
+from replicated_exchange.exchange.machine.log_reader import LogReader
+from replicated_exchange.exchange.machine.processes import check_data_dir, pid_path, running_pid
 from replicated_exchange.exchange.supervision import lifecycle
 from replicated_exchange.harness.deadlines import scaled
 

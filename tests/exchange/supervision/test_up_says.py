@@ -18,7 +18,7 @@ from replicated_exchange.embedded.ports import free_base_port
 from replicated_exchange.exchange.cli import cli
 from replicated_exchange.exchange.config.differences import DIFFERS
 from replicated_exchange.exchange.exit_codes import _explain
-from replicated_exchange.exchange.new_folder import write_exchange_folder
+from replicated_exchange.exchange.folders.new_folder import write_exchange_folder
 from replicated_exchange.harness.deadlines import scaled
 
 
@@ -41,7 +41,7 @@ def test_a_folder_that_cannot_be_written_is_said_once(tmp_path: Path) -> None:
 def test_a_full_disk_is_no_mistake_of_the_configuration(tmp_path, monkeypatch, capsys) -> None:
     path, full = write_exchange_folder(tmp_path), OSError(errno.ENOSPC, "No space left")
     monkeypatch.setattr(
-        "replicated_exchange.exchange.processes.tempfile",
+        "replicated_exchange.exchange.machine.processes.tempfile",
         Mock(TemporaryFile=Mock(side_effect=full)),
     )
     done = CliRunner().invoke(cli, ["up", "--config", str(path)])

@@ -18,7 +18,7 @@ from support.web_lab import web_lab
 
 from replicated_exchange.clients.fix_client import FixClient, new_order_single
 from replicated_exchange.clients.ouch_client import OuchClient
-from replicated_exchange.cluster.traces import ClientSample, ClientTrace, NodeSample
+from replicated_exchange.cluster.replication.traces import ClientSample, ClientTrace, NodeSample
 from replicated_exchange.exchange.tracing.collector import Collector
 from replicated_exchange.exchange.tracing.fairness import compared
 from replicated_exchange.exchange.tracing.spans import joined

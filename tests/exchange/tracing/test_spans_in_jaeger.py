@@ -13,7 +13,7 @@ from urllib.parse import urlencode
 from replicated_exchange.clients.fix_client import FixClient
 from replicated_exchange.embedded.ports import free_base_port
 from replicated_exchange.exchange.config.file import load
-from replicated_exchange.exchange.new_folder import write_exchange_folder
+from replicated_exchange.exchange.folders.new_folder import write_exchange_folder
 from replicated_exchange.harness.deadlines import scaled
 from replicated_exchange.harness.local import COMMON_CHANGES, LocalExchange, wait_for
 from replicated_exchange.harness.report import settle

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from replicated_exchange.cluster.traces import ClientSample, NodeSample
+from replicated_exchange.cluster.replication.traces import ClientSample, NodeSample
 from replicated_exchange.exchange.tracing.spans import STAGES, Trace, joined, summary
 
 ID = "0123456789abcdef" * 2

@@ -8,7 +8,7 @@ from support.spare_lab import COPIES, GATEWAYS, NODES, spare_lab
 
 from replicated_exchange.exchange.config.file import load
 from replicated_exchange.exchange.config.process_table import DROP_COPY
-from replicated_exchange.exchange.http_client import reload_gateway
+from replicated_exchange.exchange.connections.http_client import reload_gateway
 
 pytestmark = pytest.mark.embedded
 FIRST, SPARE = GATEWAYS

@@ -14,7 +14,7 @@ from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.spares import IS_READY
 from replicated_exchange.exchange.config.file import load
 from replicated_exchange.exchange.config.process_table import DROP_COPY
-from replicated_exchange.exchange.http_client import get_text, readiness, reload_gateway
+from replicated_exchange.exchange.connections.http_client import get_text, readiness, reload_gateway
 from replicated_exchange.gateway.fix.application.reports import REPORTED_KINDS
 from replicated_exchange.gateway.fix.drop_copy import COPIED_KINDS
 from replicated_exchange.gateway.fix.restores import MUST_RESET

@@ -17,7 +17,7 @@ from support.signup_lab import PASSWORD
 from support.web_lab import Key, web_lab
 
 from replicated_exchange.cluster.server.admission.delays import Delays
-from replicated_exchange.exchange.certificates import make_certificates
+from replicated_exchange.exchange.folders.certificates import make_certificates
 from replicated_exchange.harness.software_passkey import SoftwarePasskey
 
 pytestmark = pytest.mark.embedded

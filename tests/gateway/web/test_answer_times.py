@@ -9,7 +9,7 @@ import re
 import pytest
 from support.web_lab import next_answer, web_lab
 
-from replicated_exchange.exchange.http_client import get_text
+from replicated_exchange.exchange.connections.http_client import get_text
 
 pytestmark = pytest.mark.embedded
 ORDER = {"symbol": "NVDA", "side": "BUY", "quantity": 1, "price": "99.00"}

@@ -9,7 +9,7 @@ import pytest
 from support.web_lab import web_lab
 
 from replicated_exchange.clients.fix_client import FixClient, new_order_single
-from replicated_exchange.exchange.http_client import get_text
+from replicated_exchange.exchange.connections.http_client import get_text
 from replicated_exchange.harness.local import wait_for
 
 

@@ -17,7 +17,7 @@ from replicated_exchange.exchange.cli import cli
 from replicated_exchange.exchange.commands.accounts import competition
 from replicated_exchange.exchange.commands.options import ExitWith
 from replicated_exchange.exchange.config.errors import ConfigError
-from replicated_exchange.exchange.teams import account_for, read_teams
+from replicated_exchange.exchange.input_files.teams import account_for, read_teams
 from replicated_exchange.harness.local import wait_for
 
 pytestmark = pytest.mark.embedded

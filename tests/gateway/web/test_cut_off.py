@@ -14,7 +14,7 @@ from support.web_lab import close_code, log_in, page
 
 from replicated_exchange.clients.fix_client import FixClient
 from replicated_exchange.cluster.codec import GRANT
-from replicated_exchange.exchange.http_client import get_text, is_ready
+from replicated_exchange.exchange.connections.http_client import get_text, is_ready
 from replicated_exchange.gateway.cut_off import CutOffMonitor
 from replicated_exchange.gateway.http.errors import Code
 from replicated_exchange.harness.deadlines import scaled, strict

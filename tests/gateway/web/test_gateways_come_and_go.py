@@ -21,7 +21,7 @@ from replicated_exchange.cluster.server.http_library import aiohttp
 from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.file import load
 from replicated_exchange.exchange.config.process_table import WEB
-from replicated_exchange.exchange.http_client import readiness
+from replicated_exchange.exchange.connections.http_client import readiness
 from replicated_exchange.exchange.supervision.lifecycle import own_pids
 from replicated_exchange.harness.deadlines import scaled
 from replicated_exchange.harness.local import WITH_POST_TRADE, new_local_exchange, wait_for

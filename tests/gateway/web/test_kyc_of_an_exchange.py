@@ -22,7 +22,7 @@ from replicated_exchange.cluster.machine import system
 from replicated_exchange.embedded.logs import log_path
 from replicated_exchange.exchange.cli import cli
 from replicated_exchange.exchange.commands import payments
-from replicated_exchange.exchange.personal_data import (
+from replicated_exchange.exchange.folders.personal_data import (
     KEYS,
     RECORDS,
     PersonalData,

@@ -9,7 +9,7 @@ import pytest
 from support.operations_lab import OperationsLab
 
 from replicated_exchange.cluster.tools.admin import state_hash
-from replicated_exchange.exchange.nodes import Nodes
+from replicated_exchange.exchange.connections.nodes import Nodes
 from replicated_exchange.gateway.http.errors import Code
 from replicated_exchange.gateway.operations.overview import reason_in
 from replicated_exchange.harness.local import wait_for

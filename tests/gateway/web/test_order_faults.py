@@ -9,7 +9,7 @@ from support.old_exchange import delete_events, next_day
 from support.web_lab import Site
 
 from replicated_exchange.cluster.machine import system
-from replicated_exchange.exchange.http_client import is_ready
+from replicated_exchange.exchange.connections.http_client import is_ready
 from replicated_exchange.harness.deadlines import strict
 from replicated_exchange.harness.local import wait_for
 

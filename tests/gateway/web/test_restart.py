@@ -10,8 +10,8 @@ from typing import Any
 import pytest
 from support.web_lab import Key, WebLab, web_lab
 
-from replicated_exchange.exchange.certificates import make_certificates
-from replicated_exchange.exchange.http_client import is_ready
+from replicated_exchange.exchange.connections.http_client import is_ready
+from replicated_exchange.exchange.folders.certificates import make_certificates
 from replicated_exchange.harness.deadlines import scaled
 from replicated_exchange.harness.local import wait_for
 

@@ -11,7 +11,7 @@ from support.web_lab import TWO_GATEWAYS, Key, close_code, log_in, page, web_lab
 
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.exchange.config.warnings import exchange_warnings
-from replicated_exchange.exchange.new_folder import new_config
+from replicated_exchange.exchange.folders.new_folder import new_config
 from replicated_exchange.gateway.http.api_keys import new_key
 from replicated_exchange.oms.commands import CommandKind
 

@@ -16,7 +16,7 @@ from support.seeds import seeds
 
 from replicated_exchange.cluster.settings import Address
 from replicated_exchange.exchange.config import file as configuration
-from replicated_exchange.exchange.new_folder import write_exchange_folder
+from replicated_exchange.exchange.folders.new_folder import write_exchange_folder
 from replicated_exchange.harness.bench.audit import Audit
 from replicated_exchange.harness.bench.driver import TICK_NS, Driver, Schedule
 from replicated_exchange.harness.bench.figures import NS_PER_S

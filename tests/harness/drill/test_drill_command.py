@@ -17,7 +17,7 @@ import pytest
 from drill_lab import PROGRAM, facts_of, new_exchange, running, typed
 
 from replicated_exchange.clients.fix_client import FixClient, new_order_single
-from replicated_exchange.exchange.processes import running_pid
+from replicated_exchange.exchange.machine.processes import running_pid
 from replicated_exchange.harness.commands.drill import FAULTS
 from replicated_exchange.harness.local import wait_for
 

@@ -5,8 +5,8 @@ from collections.abc import Iterator
 import pytest
 
 from replicated_exchange.cluster.interface import NodeRole
-from replicated_exchange.cluster.new_history import TERM_STEP
 from replicated_exchange.cluster.node.node import observer_facts
+from replicated_exchange.cluster.replication.new_history import TERM_STEP
 from replicated_exchange.harness.simulation.member import SimulatedNode
 from replicated_exchange.harness.simulation.options import Options
 from replicated_exchange.harness.simulation.run import Run, as_it_was

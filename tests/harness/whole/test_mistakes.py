@@ -9,7 +9,7 @@ import pytest
 from click.testing import CliRunner
 
 from replicated_exchange.exchange.cli import cli
-from replicated_exchange.exchange.output import say
+from replicated_exchange.exchange.terminal.output import say
 from replicated_exchange.harness.simulation.mutations import without
 from replicated_exchange.harness.whole import campaign
 from replicated_exchange.harness.whole.mutations import FOUND_AT, MISTAKES, find

@@ -14,7 +14,7 @@ from typing import NamedTuple
 import msgpack
 
 from replicated_exchange.cluster.codec import BATCH_VERSION, pack, unpack
-from replicated_exchange.cluster.replica import Replica
+from replicated_exchange.cluster.replication.replica import Replica
 from replicated_exchange.marketdata.feed import ItchFeed
 
 try:

@@ -16,7 +16,7 @@ from archive_writer import Writer
 from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.file import load
 from replicated_exchange.exchange.exit_codes import exit_code_of
-from replicated_exchange.exchange.new_folder import write_exchange_folder
+from replicated_exchange.exchange.folders.new_folder import write_exchange_folder
 from replicated_exchange.exchange.records.archive_location import open_archive
 from replicated_exchange.posttrade.archive.draft import upload
 from replicated_exchange.posttrade.audit.archive_check import check_segments

@@ -7,10 +7,10 @@ import pytest
 from support.embedded import embedded_exchange
 from support.web_lab import WebLab
 
-from replicated_exchange.cluster.replica import Action
+from replicated_exchange.cluster.replication.replica import Action
 from replicated_exchange.cluster.tools import admin
 from replicated_exchange.exchange.config.settings import node_addresses
-from replicated_exchange.exchange.http_client import get_text
+from replicated_exchange.exchange.connections.http_client import get_text
 from replicated_exchange.gateway.operations.described import described
 from replicated_exchange.harness.local import WITH_POST_TRADE, WITH_WEB
 from replicated_exchange.oms.commands import ApproveChange, CommandKind

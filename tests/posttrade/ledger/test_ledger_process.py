@@ -15,7 +15,7 @@ from running_store import SESSIONS, a_lab
 
 from replicated_exchange.exchange.commands.clearing_reader import LedgerReader
 from replicated_exchange.exchange.config.settings import WEB_LOGINS_KEY
-from replicated_exchange.exchange.http_client import get_json
+from replicated_exchange.exchange.connections.http_client import get_json
 from replicated_exchange.harness.bench.reader import fill
 from replicated_exchange.harness.local import wait_for
 from replicated_exchange.posttrade.clearing.inputs import BuyIn

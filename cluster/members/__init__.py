@@ -1,0 +1,1 @@
+"""Who belongs to a cluster, and what each name may do. Pure."""

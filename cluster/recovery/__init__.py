@@ -1,0 +1,1 @@
+"""The remedy for a log entry that no node can apply."""

@@ -1,0 +1,1 @@
+"""How people find a command: the tree of commands, their help, and the generated reference."""

@@ -1,0 +1,1 @@
+"""The folder of an exchange: its creation, its id, its certificates and its personal data."""

@@ -1,0 +1,1 @@
+"""Lists that operators write, apart from the configuration."""

@@ -1,0 +1,1 @@
+"""A process on its machine: its log, cores, pid file and volumes."""

@@ -1,0 +1,1 @@
+"""The facts that `exchange status`, `top` and `doctor` collect about the processes."""

@@ -1,0 +1,1 @@
+"""What commands print and read: streams, tables, JSON and typed numbers."""
