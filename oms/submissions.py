@@ -16,6 +16,7 @@ import msgspec
 from replicated_exchange.oms import commands as oms_commands
 from replicated_exchange.oms.commands import CommandKind
 from replicated_exchange.oms.terms import Terms
+from replicated_exchange.oms.wire import COMMAND_CLASSES, optional_fields
 
 _OF_THE_LEADER: Final = (
     CommandKind.LOAD_REFERENCE_DATA,
@@ -38,11 +39,11 @@ _OF_A_RECOVERY: Final = (
     CommandKind.WITHDRAW_WORK,
 )
 _COMMAND_CLASSES: Final[dict[int, Any]] = {
-    kind: getattr(oms_commands, kind.name.title().replace("_", ""))
+    kind: COMMAND_CLASSES[kind]
     for kind in CommandKind
     if kind not in (*_OF_THE_LEADER, *_OF_THE_CLUSTER, *_OF_A_RECOVERY)
 }
-"""Commands that a client may submit. A class has the name of its kind: EnterOrder, ENTER_ORDER."""
+"""Commands that a client may submit."""
 
 _LONGEST: Final = msgspec.Meta(max_length=1_024)
 """Client texts are bounded because events repeat them to all recipients and they are kept all day.
@@ -52,14 +53,8 @@ _MOST_TERMS: Final = msgspec.Meta(max_length=len(Terms._fields))
 _TERMS: Final = Annotated[tuple[int, ...], _MOST_TERMS]
 _CHANGE: Final = Annotated[tuple[int | None, ...], msgspec.Meta(max_length=len(Terms._fields) + 1)]
 """The changed terms, followed by the side. None leaves a value unchanged."""
-_FUNDS: Final = tuple[tuple[Annotated[str, _LONGEST], int, int], ...]
 _NAME: TypeAlias = Annotated[str, _LONGEST]
-_EARLIER: Final = tuple[tuple[_NAME, int, int, int, _NAME, _NAME], ...]
-_ORDER_ID: Final = ("order_id", Annotated[str, _LONGEST], "")
 _MESSAGE: Final[Any] = Annotated[bytes, msgspec.Meta(max_length=1 << 22)]
-_MEMO: Final = ("memo", Annotated[bytes, _LONGEST], b"")
-_ACCOUNT: Final = ("account", _NAME, "")
-_REFERENCE: Final = ("reference", _NAME, "")
 QUOTES_TOGETHER: Final = 200
 VENUE_LEVELS: Final = 10
 """The most prices that the state has of one side of an instrument at a venue."""
@@ -69,45 +64,6 @@ _DEEPER: TypeAlias = Annotated[
 _DEPTH: Final = Annotated[
     tuple[tuple[_NAME, _DEEPER, _DEEPER], ...], msgspec.Meta(max_length=QUOTES_TOGETHER)
 ]
-_MAY_END_WITH: Final[dict[int, tuple[tuple[str, Any, Any], ...]]] = {
-    CommandKind.ENTER_ORDER: (("terms", _TERMS | None, None), _MEMO),
-    CommandKind.REPLACE_ORDER: (("terms", _TERMS | None, None), _ORDER_ID, _MEMO, _ACCOUNT),
-    CommandKind.CANCEL_ORDER: (_ORDER_ID, _MEMO, _ACCOUNT),
-    CommandKind.CANCEL_ORDERS: (_ACCOUNT,),
-    CommandKind.QUERY_ORDERS: (_ACCOUNT,),
-    CommandKind.QUERY_ACCOUNT: (_ACCOUNT,),
-    CommandKind.QUERY_POSITIONS: (_ACCOUNT,),
-    CommandKind.CLOSE_POSITION: (_MEMO,),
-    CommandKind.ENTER_LINKED_ORDERS: (("is_reported", bool, False),),
-    CommandKind.OPEN_SESSION: (("address", Annotated[str, _LONGEST], ""),),
-    CommandKind.ENTER_LATE_ORDER: (("terms", _TERMS | None, None), _MEMO),
-    CommandKind.ENTER_FILLED_ORDER: (("terms", _TERMS | None, None), _MEMO),
-    CommandKind.REPLACE_BY_LATE_ORDER: (("terms", _TERMS | None, None), _ORDER_ID, _MEMO, _ACCOUNT),
-    CommandKind.ENTER_NUMBERED_ORDER: (("terms", _TERMS, ()),),
-    CommandKind.ADD_REFERENCE_DATA: (("funds", _FUNDS, ()),),
-    CommandKind.BOOK_AGAIN: (("cancels", tuple[tuple[int, int, _NAME, _NAME, int], ...], ()),),
-    CommandKind.ADJUST_CASH: (_REFERENCE, ("force", bool, False)),
-    CommandKind.TRANSFER_ASSETS: (_REFERENCE, ("force", bool, False)),
-    CommandKind.ADJUST_POSITIONS: (
-        _REFERENCE,
-        ("part", int, 0),
-        ("whole", _NAME, ""),
-        ("force", bool, False),
-    ),
-    CommandKind.BUST_TRADES: (("earlier", _EARLIER, ()),),
-    CommandKind.REPORT_VENUE: (("depth", _DEPTH, ()),),
-    CommandKind.SET_ROUTING: (("round_lots", tuple[tuple[_NAME, int], ...], ()),),
-    CommandKind.FILL_CHILD: (("cum_qty", int | None, None), ("problem", _NAME, "")),
-    CommandKind.SET_KYC_STATES: (("last_findings", tuple[_NAME, ...], ()),),
-    CommandKind.END_DAY: (("ended_ns", int, 0),),
-    CommandKind.CHANGE_ROUND: (("duration_s", int, 0),),
-    CommandKind.ADD_INVITATIONS: (("has_ranking", bool, False),),
-    CommandKind.ADD_USER: (("firm", Annotated[str, _LONGEST], ""), ("key_end_s", int, 0)),
-    CommandKind.ADD_USER_KEY: (("key_end_s", int, 0),),
-    CommandKind.REPLACE_NUMBERED_ORDER: (("terms", _CHANGE, ()),),
-}
-"""(name, type, default) of a command's optional trailing fields: the terms of an order
-(oms/terms.py), its memo (oms/attribution.py) and the order_id that the client specified."""
 _SIDE_FIELDS: Final[list[Any]] = [
     (name, _NAME if hint is str else hint, *([0] if name == "fee" else []))
     for name, hint in get_type_hints(oms_commands.ExecutedSide).items()
@@ -133,6 +89,14 @@ _BOUNDED_FIELDS: Final[dict[tuple[int, str], Any]] = {
     (CommandKind.CHANGE_ORDER, "terms"): Annotated[tuple[int | None, ...], _MOST_TERMS],
     (CommandKind.ENTER_LINKED_ORDERS, "legs"): Annotated[_LEGS, msgspec.Meta(max_length=3)],
     (CommandKind.ENTER_NOTIONAL_ORDER, "terms"): _TERMS | None,
+    (CommandKind.ENTER_ORDER, "terms"): _TERMS | None,
+    (CommandKind.REPLACE_ORDER, "terms"): _TERMS | None,
+    (CommandKind.ENTER_LATE_ORDER, "terms"): _TERMS | None,
+    (CommandKind.ENTER_FILLED_ORDER, "terms"): _TERMS | None,
+    (CommandKind.REPLACE_BY_LATE_ORDER, "terms"): _TERMS | None,
+    (CommandKind.ENTER_NUMBERED_ORDER, "terms"): _TERMS,
+    (CommandKind.REPLACE_NUMBERED_ORDER, "terms"): _CHANGE,
+    (CommandKind.REPORT_VENUE, "depth"): _DEPTH,
     (CommandKind.QUERY_ACCOUNT_ORDERS, "order_ids"): Annotated[tuple[int, ...], _LONGEST],
 }
 
@@ -150,11 +114,11 @@ def _bounded(hint: Any) -> Any:
 def _array_of(kind: int, command_class: Any) -> type[msgspec.Struct]:
     """The type of a command in a submission: an array that starts with its kind."""
     hints = get_type_hints(command_class)
-    fields: list[Any] = [
-        (name, _BOUNDED_FIELDS.get((kind, name)) or _bounded(hints[name]))
-        for name in command_class._fields[1:]
-    ]
-    fields += _MAY_END_WITH.get(kind, ())
+    optional = optional_fields(command_class)
+    fields: list[Any] = []
+    for name in command_class._fields[1:]:
+        hint = _BOUNDED_FIELDS.get((kind, name)) or _bounded(hints[name])
+        fields.append((name, hint, optional[name]) if name in optional else (name, hint))
     return msgspec.defstruct(
         command_class.__name__,
         fields,

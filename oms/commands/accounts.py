@@ -6,6 +6,8 @@ from typing import (
     NamedTuple,
 )
 
+from replicated_exchange.oms.named_tuples import Fields, named_tuple
+
 
 class StartLedger(NamedTuple):
     """Start tracking the cash and positions of all accounts and enforcing their limits. Answered by
@@ -28,7 +30,8 @@ class SetAccountTypes(NamedTuple):
     accounts: tuple[tuple[str, int], ...]
 
 
-class AdjustCash(NamedTuple):
+@named_tuple
+class AdjustCash(Fields):
     """Operator command: a deposit, or a withdrawal if the amount is negative. A withdrawal must
     leave the cash that open orders and positions need. It may end with a `reference`, which is
     booked once and becomes the note, and with `force` for an amount above the limit. Answered by
@@ -39,7 +42,16 @@ class AdjustCash(NamedTuple):
     amount: int
 
 
-class AdjustPositions(NamedTuple):
+@named_tuple
+class FullAdjustCash(AdjustCash):
+    """AdjustCash with the fields that a sender may leave out."""
+
+    reference: str = ""
+    force: bool = False
+
+
+@named_tuple
+class AdjustPositions(Fields):
     """Operator command: transfer shares in, or out if negative, in rows of (account, symbol,
     quantity, cost). Cash is unchanged. Answered by PositionsAdjusted or CommandRefused; one invalid
     row rejects all rows. It may end with a `reference` as AdjustCash. The commands of one file then
@@ -48,6 +60,16 @@ class AdjustPositions(NamedTuple):
 
     kind: int
     positions: tuple[tuple[str, str, int, int], ...]
+
+
+@named_tuple
+class FullAdjustPositions(AdjustPositions):
+    """AdjustPositions with the fields that a sender may leave out."""
+
+    reference: str = ""
+    part: int = 0
+    whole: str = ""
+    force: bool = False
 
 
 class SetSecurities(NamedTuple):
@@ -69,7 +91,8 @@ class LocateShares(NamedTuple):
     quantity: int
 
 
-class QueryAccount(NamedTuple):
+@named_tuple
+class QueryAccount(Fields):
     """Ask for the cash and positions of the session's account. Answered by one or more
     AccountReported."""
 
@@ -79,7 +102,15 @@ class QueryAccount(NamedTuple):
     request_id: str
 
 
-class QueryPositions(NamedTuple):
+@named_tuple
+class FullQueryAccount(QueryAccount):
+    """QueryAccount with the fields that a sender may leave out."""
+
+    account: str = ""
+
+
+@named_tuple
+class QueryPositions(Fields):
     """Ask for the positions of the session's account. Answered by one PositionListed with the
     count, then one per position, at most oms.handlers.accounts.POSITIONS_LISTED."""
 
@@ -88,6 +119,13 @@ class QueryPositions(NamedTuple):
     msg_seq_num: int
     request_id: str
     symbol: str  # "": all
+
+
+@named_tuple
+class FullQueryPositions(QueryPositions):
+    """QueryPositions with the fields that a sender may leave out."""
+
+    account: str = ""
 
 
 class DescribeAccount(NamedTuple):

@@ -6,8 +6,11 @@ from typing import (
     NamedTuple,
 )
 
+from replicated_exchange.oms.named_tuples import Fields, named_tuple
 
-class TransferAssets(NamedTuple):
+
+@named_tuple
+class TransferAssets(Fields):
     """Operator command: move an `amount` of cash, or else `quantity` shares of `symbol`, to another
     account. The source must be able to withdraw them. It may end with a `reference` and `force`,
     as AdjustCash. Answered by two AccountBooked or CommandRefused."""
@@ -21,6 +24,14 @@ class TransferAssets(NamedTuple):
     note: str
 
 
+@named_tuple
+class FullTransferAssets(TransferAssets):
+    """TransferAssets with the fields that a sender may leave out."""
+
+    reference: str = ""
+    force: bool = False
+
+
 class ReverseBooking(NamedTuple):
     """Operator command: book the opposite of a deposit, a withdrawal, a delivery, a correction or
     both halves of a transfer, once. Without `force`, an account gives back only what it could
@@ -31,7 +42,8 @@ class ReverseBooking(NamedTuple):
     force: bool
 
 
-class BookAgain(NamedTuple):
+@named_tuple
+class BookAgain(Fields):
     """Operator command: book the `payments` that a restore, a rescue or a promotion has lost, each
     once and whatever the account can afford. They are rows of LostPayment
     (oms/operators/lost_payments.py). The lost events in `left_out` are never repeated. It may end
@@ -40,6 +52,13 @@ class BookAgain(NamedTuple):
     kind: int
     payments: tuple[tuple[int, int, int, str, int, str, int, int, str, int, str, str], ...]
     left_out: tuple[int, ...]
+
+
+@named_tuple
+class FullBookAgain(BookAgain):
+    """BookAgain with the fields that a sender may leave out."""
+
+    cancels: tuple[tuple[int, int, str, str, int], ...] = ()
 
 
 class SetPaymentLimit(NamedTuple):

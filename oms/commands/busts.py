@@ -6,6 +6,8 @@ from typing import (
     NamedTuple,
 )
 
+from replicated_exchange.oms.named_tuples import Fields, named_tuple
+
 
 class BustTrade(NamedTuple):
     """Operator command: void a trade. Answered by TradeBusted and an ExecutionBusted for each side,
@@ -52,7 +54,8 @@ class EarlierTrade(NamedTuple):
     other_account: str
 
 
-class BustTrades(NamedTuple):
+@named_tuple
+class BustTrades(Fields):
     """Operator command: void recent or unsettled trades, which the state may no
     longer hold. Each trade is answered as for BustTrade.
 
@@ -72,3 +75,10 @@ class BustTrades(NamedTuple):
     ]  # fmt: skip
     prices: tuple[tuple[str, int, int, int, int, int, int], ...]
     reason: str
+
+
+@named_tuple
+class FullBustTrades(BustTrades):
+    """BustTrades with the fields that a sender may leave out."""
+
+    earlier: tuple[tuple[str, int, int, int, str, str], ...] = ()

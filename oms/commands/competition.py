@@ -6,6 +6,8 @@ from typing import (
     NamedTuple,
 )
 
+from replicated_exchange.oms.named_tuples import Fields, named_tuple
+
 
 class AddTeams(NamedTuple):
     """Operator command: add teams to the competition, each with a new account that has `cash` and
@@ -23,7 +25,8 @@ class AddTeams(NamedTuple):
     digests: tuple[bytes, ...]
 
 
-class ChangeRound(NamedTuple):
+@named_tuple
+class ChangeRound(Fields):
     """Operator command: end a round of the competition, keep its ranking, and halt the teams. With
     `starts_next`, book each team to `cash` and `shares`, and let it trade again. A further
     field may give the duration of that round in seconds. Answered by StatusSet and bookings, or by
@@ -34,6 +37,13 @@ class ChangeRound(NamedTuple):
     starts_next: bool
     cash: int
     shares: tuple[tuple[str, int], ...]
+
+
+@named_tuple
+class FullChangeRound(ChangeRound):
+    """ChangeRound with the fields that a sender may leave out."""
+
+    duration_s: int = 0
 
 
 class RemoveTeam(NamedTuple):

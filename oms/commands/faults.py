@@ -6,6 +6,8 @@ from typing import (
     NamedTuple,
 )
 
+from replicated_exchange.oms.named_tuples import Fields, named_tuple
+
 
 class Provoke(NamedTuple):
     """Operator command: make the session `target` meet a fault. The other fields are those of
@@ -33,7 +35,8 @@ class ProvokeOrder(NamedTuple):
     is_cancel: bool
 
 
-class EnterFilledOrder(NamedTuple):
+@named_tuple
+class EnterFilledOrder(Fields):
     """An EnterOrder with which the test counterparty trades `fill_quantity` shares at once (0:
     all). The last event is OrderProvoked, which repeats `fault_number`."""
 
@@ -50,3 +53,11 @@ class EnterFilledOrder(NamedTuple):
     time_in_force: int
     quantity: int
     price: int
+
+
+@named_tuple
+class FullEnterFilledOrder(EnterFilledOrder):
+    """EnterFilledOrder with the fields that a sender may leave out."""
+
+    terms: tuple[int, ...] | None = None
+    memo: bytes = b""

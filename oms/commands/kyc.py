@@ -6,8 +6,11 @@ from typing import (
     NamedTuple,
 )
 
+from replicated_exchange.oms.named_tuples import Fields, named_tuple
 
-class SetKycStates(NamedTuple):
+
+@named_tuple
+class SetKycStates(Fields):
     """Operator command: set the KYC states of accounts. `rows` are (account, KycState). A stricter
     state cancels the open orders. Answered by a KycStateSet for each, or by CommandRefused.
 
@@ -16,6 +19,13 @@ class SetKycStates(NamedTuple):
 
     kind: int
     rows: tuple[tuple[str, int], ...]
+
+
+@named_tuple
+class FullSetKycStates(SetKycStates):
+    """SetKycStates with the fields that a sender may leave out."""
+
+    last_findings: tuple[str, ...] = ()
 
 
 class SetKycRules(NamedTuple):

@@ -6,6 +6,8 @@ from typing import (
     NamedTuple,
 )
 
+from replicated_exchange.oms.named_tuples import Fields, named_tuple
+
 
 class Leg(NamedTuple):
     """One order of EnterLinkedOrders, with the fields of an EnterOrder."""
@@ -22,7 +24,8 @@ class Leg(NamedTuple):
     memo: bytes
 
 
-class EnterLinkedOrders(NamedTuple):
+@named_tuple
+class EnterLinkedOrders(Fields):
     """Enter all orders of a bracket, an OCO or an OTO, or none. `legs` are Leg tuples in the order
     that oms.linked_orders.OrderClass gives. Uses up all their names. Answered by an OrderAccepted
     for each and the resulting events, or by an OrderRejected for each. `is_late` is as in
@@ -39,6 +42,13 @@ class EnterLinkedOrders(NamedTuple):
     order_class: int
     legs: tuple[tuple[str, str, str, int, int, int, int, int, tuple[int, ...], bytes], ...]
     is_late: int
+
+
+@named_tuple
+class FullEnterLinkedOrders(EnterLinkedOrders):
+    """EnterLinkedOrders with the fields that a sender may leave out."""
+
+    is_reported: bool = False
 
 
 class QueryList(NamedTuple):

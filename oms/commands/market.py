@@ -6,6 +6,8 @@ from typing import (
     NamedTuple,
 )
 
+from replicated_exchange.oms.named_tuples import Fields, named_tuple
+
 
 class ClockTick(NamedTuple):
     """Advance the time when no other command does."""
@@ -49,11 +51,19 @@ class ResumeTrading(NamedTuple):
     reason: str
 
 
-class EndDay(NamedTuple):
+@named_tuple
+class EndDay(Fields):
     """Operator command: close every instrument and cancel the day orders. It may end with
     `ended_ns`, the time at which another partition has taken it. That end happens only once."""
 
     kind: int
+
+
+@named_tuple
+class FullEndDay(EndDay):
+    """EndDay with the fields that a sender may leave out."""
+
+    ended_ns: int = 0
 
 
 class ScheduleTradingDay(NamedTuple):

@@ -17,6 +17,8 @@ from typing import (
     NamedTuple,
 )
 
+from replicated_exchange.oms.named_tuples import Fields, named_tuple
+
 CHANNEL_BITS: Final = 8
 
 
@@ -31,7 +33,8 @@ ALL_GROUPS: Final = -1
 """The group of a MassCancel that cancels orders of all groups."""
 
 
-class EnterNumberedOrder(NamedTuple):
+@named_tuple
+class EnterNumberedOrder(Fields):
     """Enter an order for the session's account. Its name derives from its number. Answered by
     OrderAccepted and the resulting events, or by OrderRejected; both use up the number.
 
@@ -56,7 +59,15 @@ class EnterNumberedOrder(NamedTuple):
     memo: bytes
 
 
-class ReplaceNumberedOrder(NamedTuple):
+@named_tuple
+class FullEnterNumberedOrder(EnterNumberedOrder):
+    """EnterNumberedOrder with the fields that a sender may leave out."""
+
+    terms: tuple[int, ...] = ()
+
+
+@named_tuple
+class ReplaceNumberedOrder(Fields):
     """Replace the live order `orig_number` by an order with `number` and this quantity (the new
     total, including executed shares), price, type and time in force. It always loses priority.
 
@@ -86,6 +97,13 @@ class ReplaceNumberedOrder(NamedTuple):
     refusal: int
     found: int | str
     memo: bytes
+
+
+@named_tuple
+class FullReplaceNumberedOrder(ReplaceNumberedOrder):
+    """ReplaceNumberedOrder with the fields that a sender may leave out."""
+
+    terms: tuple[int | None, ...] = ()
 
 
 class ReduceNumberedOrder(NamedTuple):

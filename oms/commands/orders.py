@@ -8,8 +8,11 @@ from typing import (
     TypeAlias,
 )
 
+from replicated_exchange.oms.named_tuples import Fields, named_tuple
 
-class EnterOrder(NamedTuple):
+
+@named_tuple
+class EnterOrder(Fields):
     """Enter an order. May end with terms (or None), and then a memo (oms/attribution.py). Answered
     by OrderAccepted and the resulting events, or by OrderRejected."""
 
@@ -24,6 +27,14 @@ class EnterOrder(NamedTuple):
     time_in_force: int
     quantity: int
     price: int
+
+
+@named_tuple
+class FullEnterOrder(EnterOrder):
+    """EnterOrder with the fields that a sender may leave out."""
+
+    terms: tuple[int, ...] | None = None
+    memo: bytes = b""
 
 
 class EnterNotionalOrder(NamedTuple):
@@ -46,7 +57,8 @@ class EnterNotionalOrder(NamedTuple):
     is_late: int
 
 
-class ReplaceOrder(NamedTuple):
+@named_tuple
+class ReplaceOrder(Fields):
     """Change the price or quantity of an open order. `quantity` is the new total, including
     executed shares. Only a pure quantity decrease keeps priority.
 
@@ -70,6 +82,16 @@ class ReplaceOrder(NamedTuple):
     price: int
 
 
+@named_tuple
+class FullReplaceOrder(ReplaceOrder):
+    """ReplaceOrder with the fields that a sender may leave out."""
+
+    terms: tuple[int, ...] | None = None
+    order_id: str = ""
+    memo: bytes = b""
+    account: str = ""
+
+
 SAME_TIME_IN_FORCE: Final = 127
 """In a ReplaceOrder: the order keeps its time in force, and its expire time unless the terms have
 one."""
@@ -82,7 +104,8 @@ ReplaceByLateOrder: TypeAlias = ReplaceOrder
 """An order and a replace that the exchange rejects because they waited too long."""
 
 
-class CancelOrder(NamedTuple):
+@named_tuple
+class CancelOrder(Fields):
     """Cancel the remainder of an order. May end with the `order_id` that the client specified; the
     cancel is rejected if it identifies another order. A memo (oms/attribution.py) may follow, and
     then the account that the client specified, which a session with several accounts must have
@@ -97,7 +120,17 @@ class CancelOrder(NamedTuple):
     side: int
 
 
-class CancelOrders(NamedTuple):
+@named_tuple
+class FullCancelOrder(CancelOrder):
+    """CancelOrder with the fields that a sender may leave out."""
+
+    order_id: str = ""
+    memo: bytes = b""
+    account: str = ""
+
+
+@named_tuple
+class CancelOrders(Fields):
     """Cancel the session's open orders that match all filters (FIX OrderMassCancelRequest). Uses up
     `cl_ord_id`. Answered by OrdersCanceled, and an OrderCanceled for each order under its own
     ClOrdID, in entry order. May end with an account, whose orders alone are canceled."""
@@ -108,6 +141,13 @@ class CancelOrders(NamedTuple):
     cl_ord_id: str
     symbol: str  # "": all
     side: int  # 0: all; SELL: every kind of sale
+
+
+@named_tuple
+class FullCancelOrders(CancelOrders):
+    """CancelOrders with the fields that a sender may leave out."""
+
+    account: str = ""
 
 
 class CancelOrderById(NamedTuple):
@@ -153,7 +193,8 @@ WHOLE_POSITION: Final = 100 * 10**9
 """100 percent in ClosePosition."""
 
 
-class ClosePosition(NamedTuple):
+@named_tuple
+class ClosePosition(Fields):
     """Enter a market order that reduces the account's position. It is rejected if the position
     would pass zero with it and all open orders of its side. Answered as EnterOrder.
 
@@ -172,3 +213,10 @@ class ClosePosition(NamedTuple):
     quantity: int
     percent: int
     is_late: int
+
+
+@named_tuple
+class FullClosePosition(ClosePosition):
+    """ClosePosition with the fields that a sender may leave out."""
+
+    memo: bytes = b""

@@ -6,6 +6,8 @@ from typing import (
     NamedTuple,
 )
 
+from replicated_exchange.oms.named_tuples import Fields, named_tuple
+
 
 class QueryOrder(NamedTuple):
     """Ask for the state of an order.
@@ -19,7 +21,8 @@ class QueryOrder(NamedTuple):
     side: int
 
 
-class QueryOrders(NamedTuple):
+@named_tuple
+class QueryOrders(Fields):
     """Ask for a page of the session's open orders that match all filters, by order_id (FIX
     OrderMassStatusRequest). Answered by an OrderListed per order, at most
     oms.state.work.ORDERS_PER_PAGE. The next page starts after the last order_id. May end with an
@@ -32,6 +35,13 @@ class QueryOrders(NamedTuple):
     symbol: str  # "": all
     side: int  # 0: all; SELL: every kind of sale
     after_order_id: int  # the page starts after this one; 0: first page
+
+
+@named_tuple
+class FullQueryOrders(QueryOrders):
+    """QueryOrders with the fields that a sender may leave out."""
+
+    account: str = ""
 
 
 class QueryAccountOrders(NamedTuple):

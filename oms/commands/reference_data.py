@@ -7,6 +7,8 @@ from typing import (
     NamedTuple,
 )
 
+from replicated_exchange.oms.named_tuples import Fields, named_tuple
+
 
 class LoadReferenceData(NamedTuple):
     """Instruments, accounts and sessions of a new cluster: the first command in its log.
@@ -21,7 +23,8 @@ class LoadReferenceData(NamedTuple):
     sessions: tuple[tuple[Any, ...], ...]
 
 
-class AddReferenceData(NamedTuple):
+@named_tuple
+class AddReferenceData(Fields):
     """Operator command: add instruments, accounts and sessions. A new instrument is closed until
     the schedule or an operator opens it.
 
@@ -34,6 +37,13 @@ class AddReferenceData(NamedTuple):
     instruments: tuple[tuple[str, int, int, int, int, int], ...]
     accounts: tuple[tuple[str, str, int, int], ...]
     sessions: tuple[tuple[str, str], ...]
+
+
+@named_tuple
+class FullAddReferenceData(AddReferenceData):
+    """AddReferenceData with the fields that a sender may leave out."""
+
+    funds: tuple[tuple[str, int, int], ...] = ()
 
 
 class ChangeAccounts(NamedTuple):

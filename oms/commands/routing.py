@@ -6,8 +6,11 @@ from typing import (
     NamedTuple,
 )
 
+from replicated_exchange.oms.named_tuples import Fields, named_tuple
 
-class SetRouting(NamedTuple):
+
+@named_tuple
+class SetRouting(Fields):
     """Operator command: replace the settings of routing. `venues` are rows of a name and the Rate
     of the venue's fee; without any, routing is off. `protects` forbids trades at a worse price than
     a venue's. A child is overdue after `answer_ms`. Answered by RoutingSet or CommandRefused.
@@ -21,6 +24,13 @@ class SetRouting(NamedTuple):
     venues: tuple[tuple[str, int, int], ...]
 
 
+@named_tuple
+class FullSetRouting(SetRouting):
+    """SetRouting with the fields that a sender may leave out."""
+
+    round_lots: tuple[tuple[str, int], ...] = ()
+
+
 class ResolveChild(NamedTuple):
     """Operator command: end an overdue child, of which its venue has filled `filled_qty` shares in
     all. Those that are not yet booked have traded at `price`. If more are booked, the newest fills
@@ -32,7 +42,8 @@ class ResolveChild(NamedTuple):
     price: int
 
 
-class ReportVenue(NamedTuple):
+@named_tuple
+class ReportVenue(Fields):
     """The router's sign of life for a venue, with the best prices that have changed: rows of
     (symbol, bid, its shares, offer, its shares). Without `is_up`, all its prices are void.
     `session` is OF_THE_ROUTER. It has no answer.
@@ -48,7 +59,15 @@ class ReportVenue(NamedTuple):
     quotes: tuple[tuple[str, int, int, int, int], ...]
 
 
-class FillChild(NamedTuple):
+@named_tuple
+class FullReportVenue(ReportVenue):
+    """ReportVenue with the fields that a sender may leave out."""
+
+    depth: tuple[tuple[str, tuple[tuple[int, int], ...], tuple[tuple[int, int], ...]], ...] = ()
+
+
+@named_tuple
+class FillChild(Fields):
     """A venue has reported a fill. Answered by OrderExecutedAway and the resulting events, or by
     VenueReportRefused. Ignored if the child already has a fill with this `exec_id`.
 
@@ -62,6 +81,14 @@ class FillChild(NamedTuple):
     exec_id: str
     quantity: int
     price: int
+
+
+@named_tuple
+class FullFillChild(FillChild):
+    """FillChild with the fields that a sender may leave out."""
+
+    cum_qty: int | None = None
+    problem: str = ""
 
 
 class EndChild(NamedTuple):

@@ -6,8 +6,11 @@ from typing import (
     NamedTuple,
 )
 
+from replicated_exchange.oms.named_tuples import Fields, named_tuple
 
-class OpenSession(NamedTuple):
+
+@named_tuple
+class OpenSession(Fields):
     """A client has logged on. `reset` restarts message numbers at 1 (FIX 141=Y). May end with the
     client's address, which SessionOpened repeats."""
 
@@ -16,6 +19,13 @@ class OpenSession(NamedTuple):
     gateway_id: str
     cancel_on_disconnect: bool
     reset: bool
+
+
+@named_tuple
+class FullOpenSession(OpenSession):
+    """OpenSession with the fields that a sender may leave out."""
+
+    address: str = ""
 
 
 class CloseSession(NamedTuple):

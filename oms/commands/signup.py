@@ -7,6 +7,8 @@ from typing import (
     NamedTuple,
 )
 
+from replicated_exchange.oms.named_tuples import Fields, named_tuple
+
 
 class SetSignupRules(NamedTuple):
     """Operator command: say who may sign up (SignupMode), and what a new account gets. With the
@@ -25,7 +27,8 @@ class SetSignupRules(NamedTuple):
     limits: tuple[int, ...]
 
 
-class AddInvitations(NamedTuple):
+@named_tuple
+class AddInvitations(Fields):
     """Operator command: let each of some codes be used `uses` times until `end_s`, in s since 1970.
     `codes` are rows of (digest of the code, account of a team or ""). A further field may give the
     customers of each code a ranking. Answered by no event of its own, or by CommandRefused."""
@@ -35,6 +38,13 @@ class AddInvitations(NamedTuple):
     uses: int
     end_s: int
     note: str
+
+
+@named_tuple
+class FullAddInvitations(AddInvitations):
+    """AddInvitations with the fields that a sender may leave out."""
+
+    has_ranking: bool = False
 
 
 class RevokeInvitation(NamedTuple):

@@ -6,8 +6,11 @@ from typing import (
     NamedTuple,
 )
 
+from replicated_exchange.oms.named_tuples import Fields, named_tuple
 
-class AddUser(NamedTuple):
+
+@named_tuple
+class AddUser(Fields):
     """Operator command: add a web user who trades for an account or views it (UserRole). The
     account's web session is created with its first user. A revoked user can be added again.
     Answered by UsersReported or CommandRefused.
@@ -24,7 +27,16 @@ class AddUser(NamedTuple):
     credentials: tuple[str, str, bytes]
 
 
-class AddUserKey(NamedTuple):
+@named_tuple
+class FullAddUser(AddUser):
+    """AddUser with the fields that a sender may leave out."""
+
+    firm: str = ""
+    key_end_s: int = 0
+
+
+@named_tuple
+class AddUserKey(Fields):
     """Operator command: add an API key, (id, SHA-256 of the secret), to a user. The command may end
     with the time at which the key expires, in s since 1970. Answered by UsersReported or
     CommandRefused."""
@@ -32,6 +44,13 @@ class AddUserKey(NamedTuple):
     kind: int
     name: str
     key: tuple[str, bytes]
+
+
+@named_tuple
+class FullAddUserKey(AddUserKey):
+    """AddUserKey with the fields that a sender may leave out."""
+
+    key_end_s: int = 0
 
 
 class RevokeUser(NamedTuple):

@@ -7,7 +7,8 @@ from typing import (
     NamedTuple,
 )
 
-from replicated_exchange.oms.events.order_fields import OrderFields, named_tuple
+from replicated_exchange.oms.events.order_fields import OrderFields
+from replicated_exchange.oms.named_tuples import named_tuple
 
 
 @named_tuple

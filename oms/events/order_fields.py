@@ -2,46 +2,13 @@
 
 from __future__ import annotations
 
-from collections import namedtuple
-from collections.abc import Callable
-from typing import (
-    TYPE_CHECKING,
-    Any,
-    ClassVar,
-    Final,
-    Self,
-    TypeVar,
-    cast,
-    dataclass_transform,
-    get_type_hints,
-)
+from typing import Final
 
-_T = TypeVar("_T")
-
-
-class _Tuple(tuple[Any, ...]):
-    """For the type checker: a class that `named_tuple` has made."""
-
-    _fields: ClassVar[tuple[str, ...]]
-    _asdict: ClassVar[Callable[[Any], dict[str, Any]]]
-
-    if TYPE_CHECKING:
-
-        def _replace(self, **changes: Any) -> Self: ...
-
-
-@dataclass_transform(frozen_default=True)
-def named_tuple(cls: type[_T]) -> type[_T]:
-    """Make a named tuple of a class's inherited and own fields. NamedTuple cannot inherit any."""
-    hints = {name: hint for name, hint in get_type_hints(cls).items() if not name.startswith("_")}
-    defaults = [vars(cls)[name] for name in hints if name in vars(cls)]
-    made: Any = namedtuple(cls.__name__, hints, defaults=defaults)  # type: ignore[misc]
-    made.__annotations__, made.__doc__ = hints, cls.__doc__
-    return cast(type[_T], made)
+from replicated_exchange.oms.named_tuples import Fields, named_tuple
 
 
 @named_tuple
-class OrderFields(_Tuple):
+class OrderFields(Fields):
     """The leading fields of every order event."""
 
     kind: int

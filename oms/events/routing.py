@@ -9,7 +9,8 @@ from typing import (
     NamedTuple,
 )
 
-from replicated_exchange.oms.events.order_fields import OrderFields, named_tuple
+from replicated_exchange.oms.events.order_fields import OrderFields
+from replicated_exchange.oms.named_tuples import named_tuple
 
 OF_THE_ROUTER: Final = "router=venues"
 """The session in the router's commands, and the owner of its events. No member can have this name,

@@ -1,6 +1,6 @@
 """The table of all events: kind, name, class and category.
 
-Readers of the log use `decode` and the fields' names. Only hot paths read an event by index.
+Readers of the log use `decode` and the fields' names.
 """
 
 from __future__ import annotations
@@ -11,6 +11,7 @@ from typing import Any, Final, NamedTuple
 
 from replicated_exchange.oms import events
 from replicated_exchange.oms.events import ORDER_FIELDS, Event, EventKind
+from replicated_exchange.oms.wire import EventRecord
 
 
 class Category(StrEnum):
@@ -114,16 +115,18 @@ to `fee`."""
 _CLASSES: Final = {kind: row.tuple_class for kind, row in EVENT_TYPES.items()}
 
 
-def decode(event: Event) -> Any:
-    """Return an event as the named tuple of its kind; optional fields get their defaults. Raises
-    ValueError for an event that only a newer program knows."""
+def decode(event: Event) -> EventRecord:
+    """Return an event as the named tuple of its kind; optional fields get their defaults. `match`
+    or `isinstance` gives the type checker its fields. Raises ValueError for an event that only a
+    newer program knows."""
     try:
-        return _CLASSES[event[0]](*event)
+        record: EventRecord = _CLASSES[event[0]](*event)
     except (KeyError, TypeError):
         raise ValueError(
             f"an event of kind {event[0]} with {len(event)} fields is unknown to this program: "
             "update it to the release of the nodes"
         ) from None
+    return record
 
 
 def kinds_of(categories: Iterable[Category]) -> frozenset[int]:

@@ -2,7 +2,8 @@
 
 import contextlib
 import struct
-from typing import get_args, get_type_hints
+from types import UnionType
+from typing import get_args, get_origin, get_type_hints
 
 import msgpack
 import pytest
@@ -16,6 +17,7 @@ from replicated_exchange.exchange.service.replicated import ExchangeService
 from replicated_exchange.oms import submissions
 from replicated_exchange.oms.commands import CommandKind, EnterOrder
 from replicated_exchange.oms.version import OLDEST_RULES_VERSION, RULES_VERSION
+from replicated_exchange.oms.wire import optional_fields
 
 read_commands = reader_of(ExchangeService)
 ORDER = EnterOrder(CommandKind.ENTER_ORDER, "CLIENT1", 2, "", "1", "AAPL", 1, 2, 0, 100, 1_000_000)
@@ -271,9 +273,10 @@ def test_what_may_be_submitted_is_read_from_the_log_with_the_types_of_its_kind(c
     hints = get_type_hints(submissions._COMMAND_CLASSES[kind])
     del hints["kind"]
     for hint, value in zip(hints.values(), found, strict=False):
-        assert type(value) in (get_args(hint) or (hint,))
-    more = len(submissions._MAY_END_WITH.get(kind, ()))
-    assert len(hints) <= len(found) <= len(hints) + more
+        allowed = get_args(hint) if isinstance(hint, UnionType) else (hint,)
+        assert type(value) in [get_origin(each) or each for each in allowed]
+    optional = optional_fields(submissions._COMMAND_CLASSES[kind])
+    assert len(hints) - len(optional) <= len(found) <= len(hints)
 
 
 @pytest.mark.parametrize("text", [b"\xff", b"\xc0\x80", b"\xed\xa0\x80", b"\xf4\x90\x80\x80"])

@@ -1,0 +1,47 @@
+"""Named tuples that inherit fields, which typing.NamedTuple cannot do.
+
+All events about one order start with the same fields, and some commands have a full form that adds
+optional fields to the documented one. Inheritance declares each of these fields once.
+"""
+
+from __future__ import annotations
+
+import inspect
+from collections import namedtuple
+from typing import TYPE_CHECKING, Any, ClassVar, Self, TypeVar, cast, dataclass_transform
+
+
+class Fields(tuple[Any, ...]):
+    """The first base of the classes that `named_tuple` decorates."""
+
+    __slots__ = ()
+
+    if TYPE_CHECKING:
+        _fields: ClassVar[tuple[str, ...]]
+        _field_defaults: ClassVar[dict[str, object]]
+
+        def _asdict(self) -> dict[str, object]: ...
+
+        def _replace(self, **changes: object) -> Self: ...
+
+
+_Class = TypeVar("_Class", bound=type[Fields])
+
+
+@dataclass_transform(frozen_default=True)
+def named_tuple(cls: _Class) -> _Class:
+    """Return a named tuple with the fields of the class's base, followed by its own. It stays a
+    subclass of that base, so `isinstance` and `match` find the shared fields."""
+    (base,) = cls.__bases__
+    own = inspect.get_annotations(cls)
+    names = (*getattr(base, "_fields", ()), *own)
+    defaults = [*getattr(base, "_field_defaults", {}).values()]
+    defaults += [vars(cls)[name] for name in own if name in vars(cls)]
+    fields = namedtuple(cls.__name__, names, defaults=defaults)  # type: ignore[misc]
+    namespace = {
+        "__slots__": (),
+        "__module__": cls.__module__,
+        "__doc__": cls.__doc__,
+        "__annotations__": own,
+    }
+    return cast(_Class, type(cls.__name__, (fields, base), namespace))
