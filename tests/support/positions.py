@@ -11,9 +11,13 @@ import sys
 from collections.abc import Iterator
 from pathlib import Path
 
+from replicated_exchange.oms.commands.kinds import CommandKind
+from replicated_exchange.oms.events.kinds import EventKind
+
 _PLAIN_NAME = re.compile(r"(^|_)(command|event)$")
 _PLAIN_TYPE = re.compile(r"(\w+\.)?(Command|Event)( \| None)?")
-_KIND = re.compile(r"(int\()?(\w+\.)?(Command|Event)?Kind\.[A-Z_]+\)?")
+_KIND_NAMES = "|".join(kind.name for kind in (*CommandKind, *EventKind))
+_KIND = re.compile(rf"(int\()?(\w+\.)?(Command|Event)?Kind\.({_KIND_NAMES})\)?")
 
 
 class _Finder(ast.NodeVisitor):
