@@ -5,7 +5,7 @@ can open this socket (mode 0600).
 
     POST /disconnect  {"session": "CLIENT1"}    200 {"session": "CLIENT1"}
     POST /reset       {"session": "CLIENT1"}    409 and a sentence: that cannot be done
-    POST /reload                                200 with gateway.reload.Changes, or 409
+    POST /reload                                200 with a ReloadAnswer, or 409
     POST /remove                                the same, but it only removes clients
     POST /enable-faults                         200 {}, or 409; only a FIX gateway has it
 """
@@ -21,7 +21,7 @@ from collections.abc import Awaitable, Callable, Iterator, Mapping
 from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, TypedDict
 
 from replicated_exchange.cluster.machine import system
 
@@ -41,13 +41,22 @@ class Refused(Exception):
     """The operator's command cannot be carried out; the text gives the reason."""
 
 
+class ReloadAnswer(TypedDict):
+    """The answer to /reload and /remove: see gateway.reload.Changes."""
+
+    added: list[str]
+    changed: list[str]
+    removed: list[str]
+    needs_restart: list[str]
+
+
 Order = Callable[[str], None]
 """Takes the name of a session. Raises Refused."""
 
 Switch = Callable[[], None]
 """Concerns the whole gateway. Raises Refused."""
 
-Reload = Callable[[bool], Awaitable[Mapping[str, list[str]]]]
+Reload = Callable[[bool], Awaitable[ReloadAnswer]]
 """See gateway/reload.py. Raises Refused."""
 
 

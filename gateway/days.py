@@ -7,16 +7,25 @@ needs the first event of the log, which an old exchange has deleted.
 from __future__ import annotations
 
 from collections.abc import Collection
-from typing import Any, Final, NamedTuple
+from typing import Final, NamedTuple, TypedDict
 
 from replicated_exchange.cluster.codec import Refusal
 from replicated_exchange.cluster.errors import ClientRefused
 from replicated_exchange.cluster.reader import EventReader, Position
-from replicated_exchange.oms.events import EventKind, SystemEventCode
-from replicated_exchange.oms.events.table import Category, decode
+from replicated_exchange.oms import wire
+from replicated_exchange.oms.events import EventKind, SystemEvent, SystemEventCode
+from replicated_exchange.oms.events.table import Category
 from replicated_exchange.oms.queries import catalog
 
-DAY_EVENTS: Final[dict[str, Any]] = {
+
+class _Filter(TypedDict):
+    """Keyword arguments of EventReader."""
+
+    categories: tuple[Category, ...]
+    kinds: tuple[EventKind, ...]
+
+
+DAY_EVENTS: Final[_Filter] = {
     "categories": (Category.MARKET,),
     "kinds": (EventKind.SYSTEM_EVENT,),
 }
@@ -79,5 +88,5 @@ async def _starts_between(reader: EventReader, before: int, last: int) -> list[i
         event_seq
         async for batch in reader.batches(Position(number=before), Position(number=last))
         for event_seq, event in batch.events
-        if decode(event).code == SystemEventCode.START_OF_SYSTEM_HOURS
+        if wire.read(SystemEvent, event).code == SystemEventCode.START_OF_SYSTEM_HOURS
     ]

@@ -6,8 +6,9 @@ from __future__ import annotations
 from collections import deque
 from dataclasses import dataclass
 from enum import StrEnum
-from typing import Any, Final
+from typing import Final
 
+from replicated_exchange.gateway.session_facts import FaultFacts
 from replicated_exchange.oms.events import OrderProvoked
 from replicated_exchange.oms.faults import Fault, FaultName, fault_text
 from replicated_exchange.oms.price import format_price
@@ -100,7 +101,7 @@ class FaultList:
             else:
                 self.end(entry, State.DONE, f"{shares} filled at {format_price(answer.price)}")
 
-    def facts(self) -> list[dict[str, Any]]:
+    def facts(self) -> list[FaultFacts]:
         """The rows of `exchange sim provoke list`, oldest first."""
         return [
             {

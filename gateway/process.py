@@ -8,7 +8,7 @@ from __future__ import annotations
 import asyncio
 import resource
 from abc import ABC, abstractmethod
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from itertools import takewhile
 from typing import Any, Final, Generic, Protocol, TypeAlias, TypeVar
 
@@ -57,8 +57,8 @@ class OrderEntry(Protocol):
     def close(self) -> None:
         """Close all files and connections."""
 
-    def session_facts(self) -> list[dict[str, Any]]:
-        """The content of /sessions: one JSON object per session."""
+    def session_facts(self) -> Sequence[Mapping[str, object]]:
+        """The content of /sessions: one JSON object per session (session_facts.py)."""
 
 
 Settings = TypeVar("Settings", bound=ProcessSettings)

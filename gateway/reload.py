@@ -19,8 +19,9 @@ from typing import Any, Final, NamedTuple
 from replicated_exchange.cluster.client import ClusterClient, ConnectionState
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.gateway import grants
-from replicated_exchange.gateway.control import Refused
+from replicated_exchange.gateway.control import Refused, ReloadAnswer
 from replicated_exchange.gateway.order_entry import BaseOrderEntry, PastEvent
+from replicated_exchange.oms.events.table import decode
 
 _CREDENTIALS: Final = (
     "username",
@@ -48,6 +49,14 @@ class Changes(NamedTuple):
     removed: list[str]
     needs_restart: list[str]
 
+    def answer(self) -> ReloadAnswer:
+        return ReloadAnswer(
+            added=self.added,
+            changed=self.changed,
+            removed=self.removed,
+            needs_restart=self.needs_restart,
+        )
+
 
 @dataclasses.dataclass
 class Reloader:
@@ -65,7 +74,7 @@ class Reloader:
     """No session leaves this set, so a drop copy that regains one gets no report twice."""
     _has_waiting: asyncio.Event = dataclasses.field(default_factory=asyncio.Event)
 
-    async def reload(self, only_removes: bool = False) -> dict[str, list[str]]:
+    async def reload(self, only_removes: bool = False) -> ReloadAnswer:
         """Take the file's clients and return the Changes. Raises Refused, and has then changed
         nothing, except that the clients that a valid file lacks are removed. If only the record
         for a spare fails, the gateway has taken all."""
@@ -80,9 +89,9 @@ class Reloader:
             self._note_waiting({name: one for name, one in waiting.items() if name in named})
             await entry.share_clients()
             if only_removes:
-                return Changes([], [], removed, [])._asdict()
+                return Changes([], [], removed, []).answer()
             changes = await self._take(await self._granted(wanted))
-        return changes._replace(removed=removed)._asdict()
+        return changes._replace(removed=removed).answer()
 
     async def take_granted(self) -> None:
         """Take the waiting clients as soon as they are granted. It runs until it is canceled.
@@ -136,7 +145,8 @@ class Reloader:
         clients, changes = _merge(entry.settings, wanted, entry.clients_field)
         new = tuple(each for each in entry.owners_of(clients) if each not in self._followed)
         past = await self._past_events(new, is_starting) if new else []
-        past = [each for each in past if each[2][1] not in self._followed]  # a group has these
+        # A group may include sessions that the gateway follows already.
+        past = [each for each in past if decode(each.event).owner not in self._followed]
         if entry.is_abandoned:
             raise Refused("the gateway is stopping")
         with self._stopping_on_failure():

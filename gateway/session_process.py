@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import dataclasses
 from collections.abc import Callable
-from typing import Any, Protocol
+from typing import Any, Protocol, TypedDict
 
 from replicated_exchange.cluster.client import ClusterClient, EventBatch
 from replicated_exchange.cluster.server.failures import report_failure
@@ -51,7 +51,16 @@ class SessionEntry(OrderEntry, Protocol):
         """Restart the numbers of a session for the operator. Raises Refused."""
 
 
-def client_options(entry: SessionEntry) -> dict[str, Any]:
+class ClientOptions(TypedDict):
+    """Keyword arguments of ClusterClient."""
+
+    on_batch: Callable[[EventBatch], None]
+    owners: list[str]
+    from_event_seq: int
+    max_pending: int
+
+
+def client_options(entry: SessionEntry) -> ClientOptions:
     """The options of the ClusterClient that serves these sessions."""
     return {
         "on_batch": entry.on_batch,

@@ -9,10 +9,11 @@ from __future__ import annotations
 import asyncio
 from collections import deque
 from collections.abc import Callable
-from typing import Any, Final
+from typing import Final
 
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.marketdata.activity import LogActivity
+from replicated_exchange.marketdata.answers import IndexJson
 from replicated_exchange.marketdata.candles.history import TradeHistory
 from replicated_exchange.marketdata.candles.index_candles import Sample
 from replicated_exchange.marketdata.nodes import Nodes
@@ -39,10 +40,9 @@ def series_of(facts: IndexFacts) -> str:
     return f"{facts.name} {facts.added_ns}"
 
 
-def index_as_json(facts: IndexFacts) -> dict[str, Any]:
+def index_as_json(facts: IndexFacts) -> IndexJson:
     """An index as an object, without its members."""
-    stale = {"stale": True, "silentPartitions": list(facts.silent)} if facts.silent else {}
-    return {
+    index: IndexJson = {
         "name": facts.name,
         "title": facts.title,
         "weighting": Weighting(facts.weighting).name,
@@ -51,7 +51,11 @@ def index_as_json(facts: IndexFacts) -> dict[str, Any]:
         "previousClose": format_price(facts.previous_close),
         "divisor": facts.divisor,
         "memberCount": facts.members,
-    } | stale
+    }
+    if facts.silent:
+        index["stale"] = True
+        index["silentPartitions"] = list(facts.silent)
+    return index
 
 
 class LiveIndices:

@@ -26,6 +26,7 @@ from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.settings import Address
 from replicated_exchange.cluster.storage.day_files import DayFiles
 from replicated_exchange.marketdata.feed import ItchFeed
+from replicated_exchange.marketdata.feed_status import FeedStatus
 from replicated_exchange.marketdata.instrument_details import details_page
 from replicated_exchange.marketdata.instrument_facts import facts_page
 from replicated_exchange.marketdata.message_store import MessageStore
@@ -262,7 +263,7 @@ class ItchPublisher:
             raise ValueError(f"messages from {first}, {count} of them: both must be 1 or more")
         return self._store.read(first, min(count, MAX_QUERY_MESSAGES), MAX_QUERY_BYTES)
 
-    def _status(self) -> dict[str, Any]:
+    def _status(self) -> FeedStatus:
         return {
             "session": self._settings.session,
             "first": self._store.first_sequence_number,

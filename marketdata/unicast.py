@@ -19,12 +19,13 @@ from collections import Counter, deque
 from collections.abc import Sequence
 from contextlib import ExitStack, suppress
 from ipaddress import IPv4Address
-from typing import Any, Final
+from typing import Final
 
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.network.resolver import Resolver
 from replicated_exchange.cluster.server.lasting import LastingWarning
 from replicated_exchange.cluster.settings import Address
+from replicated_exchange.marketdata.feed_status import ReceiverStatus
 from replicated_exchange.marketdata.settings import unicast_lines
 
 LOOK_UP_EVERY_S: Final = 2.0
@@ -120,7 +121,7 @@ class UnicastSender:
         for receiver in self._receivers:
             receiver.recover()
 
-    def status(self) -> list[dict[str, Any]]:
+    def status(self) -> list[ReceiverStatus]:
         """Each receiver with its current IPv4 address, and its datagrams."""
         return [
             {

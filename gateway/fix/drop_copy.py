@@ -10,7 +10,7 @@ event that the nodes kept, so a client can request the day again.
 
 from __future__ import annotations
 
-from typing import Any, Final
+from typing import Final
 
 from replicated_exchange.gateway.fix.application.dialects import Dialect
 from replicated_exchange.gateway.fix.application.failed_reports import report_or_news
@@ -30,6 +30,7 @@ from replicated_exchange.gateway.fix.inbox import Inbox
 from replicated_exchange.gateway.fix.order_entry import Backend
 from replicated_exchange.gateway.fix.session_layer.session import Received
 from replicated_exchange.gateway.fix.session_layer.settings import FixSessionSettings
+from replicated_exchange.gateway.session_facts import FixSessionFacts
 from replicated_exchange.oms.events import (
     Event,
     EventKind,
@@ -152,5 +153,5 @@ class DropCopy(Backend):
         )
         self._entry.send(session, msg_type, body, times.sending, seq)
 
-    def facts(self, session: ClientSession) -> dict[str, Any]:
-        return {"copies_of": list(session.settings.copies_of)}
+    def add_facts(self, session: ClientSession, facts: FixSessionFacts) -> None:
+        facts["copies_of"] = list(session.settings.copies_of)

@@ -118,6 +118,7 @@ from replicated_exchange.gateway.order_entry import (
     PastEvent,
     Surroundings,
 )
+from replicated_exchange.gateway.session_facts import FaultFacts, FixSessionFacts
 from replicated_exchange.native.events import NumberedEvents
 from replicated_exchange.oms.commands import HOME
 from replicated_exchange.oms.events import (
@@ -238,9 +239,8 @@ class Backend(ABC):
     def close_in_cluster(self, session: ClientSession) -> None:
         """Close a session that may be open at the nodes."""
 
-    def facts(self, session: ClientSession) -> dict[str, Any]:
-        """Further or other values for the session's row in /sessions."""
-        return {}
+    def add_facts(self, session: ClientSession, facts: FixSessionFacts) -> None:  # noqa: B027
+        """Add to the session's row in /sessions, or correct it."""
 
     # ---- events and time ----
 
@@ -317,7 +317,7 @@ class Faults(Front, Protocol):
     ) -> Outcome: ...
     def leave(self, session: ClientSession, now_ns: int) -> None: ...
     def on_time(self) -> None: ...
-    def facts(self, session: ClientSession) -> dict[str, Any]: ...
+    def facts(self, session: ClientSession) -> list[FaultFacts]: ...
 
 
 class Recorder(Front, Protocol):
@@ -1234,24 +1234,27 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
             raise Refused(f"{name!r} is not a session of this gateway")
         return self.sessions[name]
 
-    def session_facts(self) -> list[dict[str, Any]]:
-        """The content of /sessions. `version` is None until the FIX version is decided."""
+    def session_facts(self) -> list[FixSessionFacts]:
+        """The content of /sessions."""
         return [
-            {
-                "comp_id": comp_id,
-                "account": session.sender.account,
-                "version": session.version or None,
-                "state": str(session.fix.state),
-                "next_in": session.fix.next_in,
-                "next_out": session.fix.next_out,
-                "unanswered": session.unanswered.count,
-                "peer": session.connection.peer if session.connection else None,
-                **self.backend.facts(session),
-                **(self.faults.facts(session) if self.faults else {}),
-            }
-            for comp_id, session in self.sessions.items()
-            if comp_id not in self.removed
+            self._facts(each) for name, each in self.sessions.items() if name not in self.removed
         ]
+
+    def _facts(self, session: ClientSession) -> FixSessionFacts:
+        facts: FixSessionFacts = {
+            "comp_id": session.settings.comp_id,
+            "account": session.sender.account,
+            "version": session.version or None,
+            "state": str(session.fix.state),
+            "next_in": session.fix.next_in,
+            "next_out": session.fix.next_out,
+            "unanswered": session.unanswered.count,
+            "peer": session.connection.peer if session.connection else None,
+        }
+        self.backend.add_facts(session, facts)
+        if self.faults is not None:
+            facts["faults"] = self.faults.facts(session)
+        return facts
 
     def abandon(self) -> None:
         """Behave like a killed process after a failure, which may have interrupted a write. Nothing

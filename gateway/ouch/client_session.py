@@ -6,7 +6,7 @@ import marshal
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from pathlib import Path
-from typing import Any, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from replicated_exchange import native
 from replicated_exchange.cluster.machine import system
@@ -20,6 +20,7 @@ from replicated_exchange.gateway.ouch.request_templates import request_templates
 from replicated_exchange.gateway.ouch.saved_state import REBUILT, SESSION_FORMAT, marshal_tuple
 from replicated_exchange.gateway.ouch.settings import OuchUserSettings
 from replicated_exchange.gateway.ouch.stream import MessageStream, SavedStream, is_as_saved
+from replicated_exchange.gateway.session_facts import OuchSessionFacts
 from replicated_exchange.oms.events import Event
 from replicated_exchange.protocols.soupbintcp import (
     LoginRejectReason,
@@ -287,7 +288,7 @@ class ClientSession:
         self.event_seq = self.saved_as = saved.event_seq
         self.has_changed = False
 
-    def facts(self) -> dict[str, Any]:
+    def facts(self) -> OuchSessionFacts:
         """The session's entry in /sessions."""
         connection = self.connection
         return {

@@ -17,7 +17,7 @@ import marshal
 from collections import deque
 from collections.abc import Collection
 from operator import attrgetter
-from typing import Any, Unpack
+from typing import Unpack
 
 from replicated_exchange import native
 from replicated_exchange.cluster.client import EventBatch
@@ -55,6 +55,7 @@ from replicated_exchange.gateway.ouch.stream import StreamLost
 from replicated_exchange.gateway.ouch.trading_days import Days, session_of_day
 from replicated_exchange.gateway.ouch.translate import translate
 from replicated_exchange.gateway.outage import expire_stale
+from replicated_exchange.gateway.session_facts import OuchSessionFacts
 from replicated_exchange.native.events import NumberedEvents
 from replicated_exchange.oms.commands import Command, CommandKind, OpenSession
 from replicated_exchange.oms.events import Event, EventKind
@@ -779,6 +780,6 @@ class OuchOrderEntry(BaseOrderEntry[OuchGatewaySettings]):
         """Raise Refused: OUCH sequence numbers cannot be reset."""
         raise Refused(f"{name} is an OUCH user: its sequence numbers restart with each trading day")
 
-    def session_facts(self) -> list[dict[str, Any]]:
+    def session_facts(self) -> list[OuchSessionFacts]:
         """Return ClientSession.facts of every session."""
         return [each.facts() for name, each in self.sessions.items() if name not in self.removed]

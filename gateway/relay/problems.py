@@ -4,9 +4,24 @@ page. Pure."""
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
-from typing import Any, Final, NamedTuple
+from typing import Final, NamedTuple, TypedDict
 
 BEHIND_S_MAX: Final = 5.0
+
+
+class SourceStatus(TypedDict):
+    """How well a relay carries the messages of one other partition."""
+
+    partition: int
+    behind_s: float
+    problem: str
+
+
+class RelayStatus(TypedDict):
+    """The answer of a relay on /status."""
+
+    partition: int
+    sources: list[SourceStatus]
 
 
 class RelayProblem(NamedTuple):
@@ -20,7 +35,7 @@ class RelayProblem(NamedTuple):
         return ". ".join(self)
 
 
-def relay_problems(statuses: Mapping[str, Any]) -> Iterator[RelayProblem]:
+def relay_problems(statuses: Mapping[str, RelayStatus | None]) -> Iterator[RelayProblem]:
     """`statuses` has /status of each relay of one partition by its name, or None without an answer.
     One relay that works is enough, so the lag is that of the best one."""
     answers = [each for each in statuses.values() if each is not None]

@@ -20,6 +20,7 @@ from replicated_exchange.cluster.server.tasks import Tasks
 from replicated_exchange.cluster.settings import Address
 from replicated_exchange.gateway.metrics import GatewayMetrics, Gauge
 from replicated_exchange.gateway.relay.carrier import Carrier, RelayCounters
+from replicated_exchange.gateway.relay.problems import RelayStatus, SourceStatus
 from replicated_exchange.oms.commands import Command
 from replicated_exchange.oms.queries import catalog
 from replicated_exchange.oms.state.partitions import catching_up_text, wait_text
@@ -137,8 +138,9 @@ class RelayServer:
         return readiness(await self._obstacle())
 
     async def _status(self, request: web.Request) -> web.Response:
-        sources = [
+        sources: list[SourceStatus] = [
             {"partition": one.source, "behind_s": round(one.behind_s, 3), "problem": one.problem}
             for one in self.carriers
         ]
-        return web.json_response({"partition": self.settings.partition, "sources": sources})
+        status = RelayStatus(partition=self.settings.partition, sources=sources)
+        return web.json_response(status)

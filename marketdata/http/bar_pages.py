@@ -8,9 +8,15 @@ from __future__ import annotations
 import json
 from collections.abc import Callable, Collection
 from functools import partial
-from typing import Any, Final, TypeVar
+from typing import Final, TypeVar
 
 from replicated_exchange.cluster.server.http_library import web
+from replicated_exchange.marketdata.answers import (
+    CandleJson,
+    SnapshotPart,
+    SnapshotQuote,
+    TradeJson,
+)
 from replicated_exchange.marketdata.candles.aggregation import DAY_S
 from replicated_exchange.marketdata.candles.bars import (
     SIZES,
@@ -76,15 +82,15 @@ class BarPages:
         ]
         if not view.has_books:
             raise web.HTTPServiceUnavailable(text="The books are being read from a node.")
-        found: dict[str, dict[str, Any]] = {book.symbol: {} for book in books}
+        found: dict[str, dict[str, SnapshotPart]] = {book.symbol: {} for book in books}
         if "quote" in parts:
             for book in books:
-                quote = {**top_of_book(book), "timestamp": time_text(view.time_ns)}
+                quote: SnapshotQuote = {**top_of_book(book), "timestamp": time_text(view.time_ns)}
                 found[book.symbol]["quote"] = quote
         if of_bars := [part for part in _BAR_PARTS if part in parts]:
             last = await self._read(partial(_last_bars, list(found), of_bars))
             for symbol, bars in last.items():
-                found[symbol] |= bars
+                found[symbol].update(bars)
         if "trade" in parts:  # read last, so that it is not older than the bars
             for symbol, trade in (await self._last_trades(books)).items():
                 found[symbol]["trade"] = None if trade is None else _trade_as_json(trade)
@@ -138,10 +144,10 @@ def _page_of_bars(request: BarRequest, store: CandleStore) -> bytes:
 
 def _last_bars(
     symbols: list[str], parts: list[str], store: CandleStore
-) -> dict[str, dict[str, list[dict[str, Any]]]]:
+) -> dict[str, dict[str, list[CandleJson]]]:
     """All parts come from one turn of the store's thread, so they contain the same trades."""
 
-    def bars(symbol: str, interval: str, count: int) -> list[dict[str, Any]]:
+    def bars(symbol: str, interval: str, count: int) -> list[CandleJson]:
         candles, _ = store.candles(symbol, interval, None, None, count)
         if interval == "1d":
             candles = [(store.starts.seconds_of(at, DAY_S).start, each) for at, each in candles]
@@ -150,7 +156,7 @@ def _last_bars(
     return {symbol: {part: bars(symbol, *_BAR_PARTS[part]) for part in parts} for symbol in symbols}
 
 
-def _trade_as_json(trade: Trade) -> dict[str, Any]:
+def _trade_as_json(trade: Trade) -> TradeJson:
     return {
         "timestamp": time_text(trade.time_ns),
         "price": format_price(trade.price),

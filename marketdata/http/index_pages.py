@@ -48,7 +48,7 @@ class IndexPages:
             for each in members
         ]
         page = {"members": rows, "timestamp": time_text(time_ns)}
-        return web.json_response(index_as_json(facts) | page)
+        return web.json_response({**index_as_json(facts), **page})
 
     async def history(self, request: web.Request) -> web.Response:
         facts, period = self._named(request), period_of(request)

@@ -7,11 +7,19 @@ cached until the books change.
 from __future__ import annotations
 
 import json
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Mapping
 from datetime import UTC, datetime
-from typing import Any, Final
+from typing import Final
 
 from replicated_exchange.cluster.server.http_library import web
+from replicated_exchange.marketdata.answers import (
+    BookJson,
+    CandleJson,
+    FeedPosition,
+    LevelJson,
+    QuoteJson,
+    TopOfBook,
+)
 from replicated_exchange.marketdata.candles.aggregation import INTERVALS, Candle
 from replicated_exchange.marketdata.depth import InstrumentBook, MarketDepth, PriceLevel
 from replicated_exchange.marketdata.live_books import LiveBooks
@@ -40,7 +48,7 @@ def price_text(price: int | None) -> str | None:
     return None if price is None else format_price(price)
 
 
-def top_of_book(book: InstrumentBook) -> dict[str, Any]:
+def top_of_book(book: InstrumentBook) -> TopOfBook:
     """The best prices, last price and volume."""
     bid, ask = book.best_bid(), book.best_ask()
     return {
@@ -134,13 +142,15 @@ class QuotePages:
         }
         return known.setdefault(key, json.dumps(page).encode())
 
-    def _answer(self, request: web.Request, make: Callable[[], dict[str, Any]]) -> web.Response:
+    def _answer(
+        self, request: web.Request, make: Callable[[], Mapping[str, object]]
+    ) -> web.Response:
         known = self._answers.at(self._view.version)
         if request.path_qs not in known:
             known[request.path_qs] = json.dumps(make()).encode()
         return _json(known[request.path_qs])
 
-    def _quote(self, book: InstrumentBook) -> dict[str, Any]:
+    def _quote(self, book: InstrumentBook) -> QuoteJson:
         return {
             "symbol": book.symbol,
             "last": price_text(book.last_price),
@@ -148,7 +158,7 @@ class QuotePages:
             **self._position(),
         }
 
-    def _levels(self, book: InstrumentBook, depth: int) -> dict[str, Any]:
+    def _levels(self, book: InstrumentBook, depth: int) -> BookJson:
         return {
             "symbol": book.symbol,
             "last": price_text(book.last_price),
@@ -159,7 +169,7 @@ class QuotePages:
             "asks": levels_as_json(book.asks(depth)),
         }
 
-    def _position(self) -> dict[str, Any]:
+    def _position(self) -> FeedPosition:
         return {"timestamp": time_text(self._view.time_ns), "sequence": self._view.sequence}
 
     def _books(self, request: web.Request) -> list[InstrumentBook]:
@@ -186,7 +196,7 @@ def known_book(depth: MarketDepth, symbol: str) -> InstrumentBook:
     return book
 
 
-def levels_as_json(levels: Iterable[PriceLevel]) -> list[dict[str, Any]]:
+def levels_as_json(levels: Iterable[PriceLevel]) -> list[LevelJson]:
     """Price levels as objects."""
     return [
         {"price": format_price(level.price), "quantity": level.shares, "orders": level.orders}
@@ -234,7 +244,7 @@ def second_parameter(request: web.Request, name: str) -> int | None:
         ) from None
 
 
-def candle_as_json(start_s: int, candle: Candle) -> dict[str, Any]:
+def candle_as_json(start_s: int, candle: Candle) -> CandleJson:
     """A candle as an object."""
     return {
         "timestamp": second_text(start_s),

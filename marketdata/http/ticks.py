@@ -11,8 +11,8 @@ from __future__ import annotations
 
 import asyncio
 import json
-from collections.abc import Iterable, Sequence
-from typing import Any, Final, NamedTuple
+from collections.abc import Iterable, Mapping, Sequence
+from typing import Final, NamedTuple
 
 from replicated_exchange.cluster.gaps import Gap
 from replicated_exchange.cluster.machine import system
@@ -27,6 +27,7 @@ from replicated_exchange.cluster.server.websockets import (
     WebSocketReader,
     new_socket,
 )
+from replicated_exchange.marketdata.answers import BookState, TickState
 from replicated_exchange.marketdata.depth import PriceLevel
 from replicated_exchange.marketdata.http.quotes import price_text, top_of_book
 from replicated_exchange.marketdata.indices import index_as_json
@@ -62,7 +63,7 @@ class _Published(SharedState):
 
     def __init__(self, pacer: Pacer) -> None:
         super().__init__(pacer)
-        self.values: dict[str, Any] = {}
+        self.values: TickState | BookState | None = None
 
 
 class TickStream:
@@ -176,7 +177,7 @@ class TickStream:
             self._unsubscribe(reader, topics)
         if names_indices:
             self._follow_indices(reader, follows=action == "subscribe")
-        named: dict[str, Any] = {
+        named: dict[str, list[str] | bool] = {
             field: sorted(topic.symbol for topic in self._readers[reader] if topic.kind == kind)
             for field, kind in KINDS.items()
         }
@@ -258,11 +259,12 @@ class TickStream:
         message = {"type": "INDICES", "indices": rows, "ts": indices.time_ns // 1_000_000}
         self._indices.publish(_encode(message), self._view.sequence)
 
-    def _state(self, topic: Topic) -> dict[str, Any]:
+    def _state(self, topic: Topic) -> TickState | BookState:
         book = self._view.depth.book(topic.symbol)
         assert book is not None, f"{topic} of an unknown instrument"
         if topic.kind == "TICK":
-            return {"price": price_text(book.last_price), **top_of_book(book)}
+            tick: TickState = {"price": price_text(book.last_price), **top_of_book(book)}
+            return tick
         return {"bids": _rows(book.bids(BOOK_DEPTH)), "asks": _rows(book.asks(BOOK_DEPTH))}
 
     def _update(self, topic: Topic, published: _Published) -> None:
@@ -276,11 +278,11 @@ class TickStream:
         return {"ts": self._view.time_ns // 1_000_000, "sequence": self._view.sequence}
 
 
-def _rows(levels: Iterable[PriceLevel]) -> list[list[Any]]:
-    return [[format_price(price), shares, orders] for price, shares, orders in levels]
+def _rows(levels: Iterable[PriceLevel]) -> list[tuple[str, int, int]]:
+    return [(format_price(price), shares, orders) for price, shares, orders in levels]
 
 
-def _encode(message: dict[str, Any]) -> bytes:
+def _encode(message: Mapping[str, object]) -> bytes:
     return _to_json(message).encode()
 
 

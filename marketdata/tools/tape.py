@@ -8,9 +8,8 @@ from __future__ import annotations
 
 import asyncio
 from collections import deque
-from collections.abc import AsyncIterator, Callable, Iterator, Sequence
+from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
 from pathlib import Path
-from typing import Any
 
 from replicated_exchange.cluster.gaps import Gap
 from replicated_exchange.cluster.machine import write_behind
@@ -37,7 +36,7 @@ class Tape:
     def __init__(self) -> None:
         self._stocks: dict[int, str] = {}
 
-    def describe(self, sequence: int, message: bytes) -> dict[str, Any]:
+    def describe(self, sequence: int, message: bytes) -> dict[str, int | str | None]:
         """Return a message as JSON values: prices as decimal text, times as ns and as text.
 
         Raises ItchError when it is not an ITCH 5.0 message.
@@ -49,7 +48,7 @@ class Tape:
         del fields["tracking_number"]
         if kind == "R":
             self._stocks[locate] = fields["stock"]
-        described: dict[str, Any] = {
+        described: dict[str, int | str | None] = {
             "sequence": sequence,
             "type": kind,
             "name": type(decoded).__name__,
@@ -69,7 +68,7 @@ class Tape:
         return described
 
 
-def format_line(described: dict[str, Any]) -> str:
+def format_line(described: Mapping[str, int | str | None]) -> str:
     """Format a result of `describe` as one line; blank fields are omitted."""
     stock = described.get("stock") or (described["stock_locate"] or "-")
     rest = [

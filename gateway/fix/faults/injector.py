@@ -10,7 +10,7 @@ from __future__ import annotations
 import asyncio
 import re
 from collections.abc import Mapping
-from typing import Any, Final
+from typing import Final
 
 from replicated_exchange.gateway.faults import Entry, State
 from replicated_exchange.gateway.fix.application.reports import (
@@ -36,6 +36,7 @@ from replicated_exchange.gateway.fix.session_layer.session import (
     Received,
     SessionState,
 )
+from replicated_exchange.gateway.session_facts import FaultFacts
 from replicated_exchange.oms.commands import (
     CancelOrder,
     Command,
@@ -97,9 +98,9 @@ class FaultInjector:
     def output(self) -> Output:
         return _FaultyOutput(self.active)
 
-    def facts(self, session: ClientSession) -> dict[str, Any]:
+    def facts(self, session: ClientSession) -> list[FaultFacts]:
         faults = self._faults.get(session.settings.comp_id)
-        return {"faults": [] if faults is None else faults.facts()}
+        return [] if faults is None else faults.facts()
 
     # ---- the compiled core ----
 

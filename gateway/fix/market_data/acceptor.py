@@ -7,9 +7,9 @@ known to the cluster.
 from __future__ import annotations
 
 import dataclasses
-from collections.abc import Collection
+from collections.abc import Collection, Mapping
 from dataclasses import dataclass
-from typing import Annotated, Any, Final, Unpack
+from typing import Annotated, Final, Unpack
 
 from replicated_exchange.cluster.client import EventBatch
 from replicated_exchange.cluster.machine import system
@@ -51,6 +51,7 @@ from replicated_exchange.gateway.order_entry import (
     PastEvent,
     Surroundings,
 )
+from replicated_exchange.gateway.session_facts import FixSessionFacts
 from replicated_exchange.protocols.fix import FixMessage
 from replicated_exchange.protocols.fix_application import Application
 from replicated_exchange.protocols.fix_validation import printable
@@ -103,7 +104,7 @@ class Acceptor(BaseOrderEntry[FixGatewaySettings]):
     def queue_capacity(self) -> int:
         return 1
 
-    def owners_of(self, clients: dict[str, Any]) -> list[str]:
+    def owners_of(self, clients: Mapping[str, object]) -> list[str]:
         return []
 
     async def first_past_event_seq(self, owners: Collection[str]) -> int:
@@ -321,13 +322,13 @@ class Acceptor(BaseOrderEntry[FixGatewaySettings]):
         if name in self.clients:
             self.disconnect(name)
 
-    def session_facts(self) -> list[dict[str, Any]]:
+    def session_facts(self) -> list[FixSessionFacts]:
         """The content of /sessions, with the keys of a FIX gateway and `subscriptions`."""
         rows = []
         for comp_id, login in self._logins.items():
             fix, client = login.fix, self.clients.get(comp_id)
             conversation = client.conversation if client else None
-            row = {
+            row: FixSessionFacts = {
                 "comp_id": comp_id,
                 "account": "",
                 "version": fix.dictionary.name if fix.state is SessionState.ACTIVE else None,

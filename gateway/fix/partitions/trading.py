@@ -16,7 +16,7 @@ from collections.abc import Hashable, Sequence
 from functools import cached_property
 from itertools import count
 from operator import attrgetter
-from typing import Any, Final, cast, final
+from typing import Final, cast, final
 
 from replicated_exchange.cluster.client import ClusterClient
 from replicated_exchange.cluster.gaps import SHARD_NUMBERS
@@ -72,6 +72,7 @@ from replicated_exchange.gateway.fix.session_layer.session import LOGOUT, Receiv
 from replicated_exchange.gateway.fix.session_layer.store import SessionStore
 from replicated_exchange.gateway.fix.trading import Destination, Trading
 from replicated_exchange.gateway.outage import expire_stale
+from replicated_exchange.gateway.session_facts import FixSessionFacts
 from replicated_exchange.oms.commands import (
     HOME,
     CloseSession,
@@ -752,10 +753,10 @@ class PartitionedTrading(Backend):
                     self._close_leg(session, leg)
                 self._entry.flush(session, now_ns)
 
-    def facts(self, session: ClientSession) -> dict[str, Any]:
+    def add_facts(self, session: ClientSession, facts: FixSessionFacts) -> None:
         assert isinstance(session, PartitionedSession), "session_class has made it"
-        missing = [leg.number for leg in session.legs if leg.is_down]
-        return {"unanswered": session.pending, "missing_partitions": missing}
+        facts["unanswered"] = session.pending
+        facts["missing_partitions"] = [leg.number for leg in session.legs if leg.is_down]
 
     def cursors(self) -> list[int]:
         return self.merger.cursors()
