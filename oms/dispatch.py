@@ -163,20 +163,20 @@ class Dispatcher:
     def _has_used_its_share(self, session: Session) -> bool:
         """Add the units of the current command to the debts, and judge them."""
         state = self._state
-        debts, units = state.debts, state.work.recent
+        debts, units = state.work_quotas, state.work.recent
         if not state.rules.rations_work:
             return units > 0 and room_left(state) <= 0
         debts.of_entry += units
-        debts.add(session.account, units - _EVENT_UNITS * work.FEW_EVENTS)
+        debts.use(session.account, units - _EVENT_UNITS * work.FEW_EVENTS)
         is_entry_full = units > 0 and debts.of_entry >= work.UNITS_TOGETHER
-        return is_entry_full or debts.is_too_high(session.account)
+        return is_entry_full or debts.is_exceeded(session.account)
 
     def end_pauses(self, *, of_all: bool = False) -> None:
         """Let the paused sessions go on, if another entry has begun and their firms owe little."""
         state = self._state
 
         def lasts(name: str) -> bool:
-            return not of_all and state.debts.is_too_high(state.sessions[name].account)
+            return not of_all and state.work_quotas.is_exceeded(state.sessions[name].account)
 
         for name in state.waiting.end_pauses(-1 if of_all else state.last_time_ns, lasts):
             state.sessions[name].waits = state.waiting.has(name)

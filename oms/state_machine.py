@@ -109,8 +109,8 @@ class ExchangeStateMachine:
         the first number as `first_event_seq`, because a bust refers to the events that reported the
         trade."""
         self._set_time(now_ns)
-        if self.state.debts.of_firms:
-            self.state.debts.count(len(commands := list(commands)))
+        if self.state.work_quotas.of_firms:
+            self.state.work_quotas.count_commands(len(commands := list(commands)))
         customers = self.state.customers
         customers.wakes = True
         try:
@@ -140,8 +140,8 @@ class ExchangeStateMachine:
         the rest."""
         state = self.state
         self._set_time(now_ns)
-        if state.debts.of_firms:
-            state.debts.count(count_of(commands))
+        if state.work_quotas.of_firms:
+            state.work_quotas.count_commands(count_of(commands))
         version = state.rules.version
         store, state.customers.wakes = state.store, True
         try:
@@ -198,8 +198,8 @@ class ExchangeStateMachine:
     def _set_time(self, now_ns: int) -> None:
         state = self.state
         if now_ns > state.last_time_ns:
-            if state.debts.of_entry or state.debts.of_firms:
-                state.debts.start_entry(now_ns - state.last_time_ns)
+            if state.work_quotas.of_entry or state.work_quotas.of_firms:
+                state.work_quotas.start_entry(now_ns - state.last_time_ns)
             state.last_time_ns = now_ns
             if state.repeats.ended_ns and now_ns >= state.repeats.ended_ns + REPEAT_NS:
                 state.repeats.forget_some()

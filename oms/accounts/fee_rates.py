@@ -118,6 +118,19 @@ RateRow: TypeAlias = tuple[str, int, bool, int, int]
 """Tier, Case and Rate."""
 
 
+def rounded_fee(of_a_share: int, quantity: int, price: int) -> int:
+    """The fee of an execution in 1/10,000, from that of one share in millionths of this unit.
+
+    It is rounded up, in favour of whoever charges it. Neither a fee nor a rebate exceeds the value,
+    so a sale never lowers the cash. native/src/rules/fees.c has a copy.
+    """
+    fee = -(-quantity * of_a_share // MILLION)
+    value = quantity * price
+    if fee > value:
+        return value
+    return fee if fee >= -value else -value
+
+
 class Tariff:
     """The rate of each Case in one tier, in the form that orders and executions need."""
 
@@ -153,12 +166,9 @@ class Tariff:
         return (self.low_rates if price < ONE else self.rates)[liquidity]
 
     def fee(self, liquidity: int, quantity: int, price: int) -> int:
-        """The fee of an execution in 1/10,000, rounded in favour of the exchange. Neither a fee nor
-        a rebate exceeds the value, so a sale never lowers the cash."""
+        """The fee of an execution in 1/10,000."""
         per_share, per_value = (self.low_rates if price < ONE else self.rates)[liquidity]
-        fee = -(-quantity * (per_share * ONE + per_value * price) // MILLION)
-        value = quantity * price
-        return fee if -value <= fee <= value else value if fee > 0 else -value
+        return rounded_fee(per_share * ONE + per_value * price, quantity, price)
 
     def highest_fees(self, shares: int, value: int) -> int:
         """An upper bound of the fees of so many shares, in any executions that are worth `value` at

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import inspect
+from collections.abc import Mapping
 from types import UnionType
 from typing import Any, Final, get_args, get_origin, get_type_hints
 
 from replicated_exchange.oms.attribution import attribution_of
-from replicated_exchange.oms.events import Event, EventKind
+from replicated_exchange.oms.events import Event, EventKind, OrderAccepted, OrderRejected
 from replicated_exchange.oms.events.table import EVENT_TYPES, Category, EventType, decode
 from replicated_exchange.oms.linked_orders import Link
 from replicated_exchange.oms.sources import Source, source_of
@@ -52,30 +53,33 @@ _ATTRIBUTION: Final = {
 def as_json(event: Event) -> dict[str, Any]:
     """Return an event as `type`, then its fields by name. Raises ValueError for a secret event, and
     as `decode` does."""
-    fields = decode(event)._asdict()
-    row = EVENT_TYPES[fields.pop("kind")]
+    record = decode(event)
+    row = EVENT_TYPES[record.kind]
     if row.category is Category.SECRET:
         raise ValueError(f"{row.name} is secret, and has no form in JSON")
-    if "terms" in fields:
-        terms = zip(Terms._fields, fields["terms"], strict=False)
-        fields["terms"] = {name: value for name, value in terms if value}
-    if "terms" in fields and (link := fields.pop("link", ())):
-        fields["link"] = Link(*link)._asdict()
-    if row.kind in _ATTRIBUTED:
-        found = attribution_of(fields["memo"])
+    fields = dict(record._asdict())
+    del fields["kind"]
+    if isinstance(terms := fields.get("terms"), tuple | list):
+        named = zip(Terms._fields, terms, strict=False)
+        fields["terms"] = {name: value for name, value in named if value}
+        link = fields.pop("link", ())
+        if link and isinstance(link, tuple | list):
+            fields["link"] = Link(*link)._asdict()
+    if isinstance(record, OrderAccepted | OrderRejected):
+        found = attribution_of(record.memo)
         parties = [_plain_fields(party._asdict()) for party in found.parties]
         stated = found._asdict() | {"parties": parties}
         fields |= {name: value for name, value in stated.items() if value}
-        if (source := source_of(fields["memo"])) is not None:
+        if (source := source_of(record.memo)) is not None:
             fields["source"] = source._asdict()
-    return {"type": row.name} | _plain_fields(fields)
+    return {"type": row.name, **_plain_fields(fields)}
 
 
-def _plain_fields(fields: dict[str, Any]) -> dict[str, Any]:
+def _plain_fields(fields: Mapping[str, object]) -> dict[str, object]:
     return {name: _plain(value) for name, value in fields.items()}
 
 
-def _plain(value: Any) -> Any:
+def _plain(value: object) -> object:
     if isinstance(value, tuple | list):
         return [_plain(item) for item in value]
     return value.hex() if isinstance(value, bytes) else value

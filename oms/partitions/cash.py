@@ -160,8 +160,9 @@ def _follow_report(
     state: ExchangeState, account: AccountState, before: Report, report: Report
 ) -> list[Event]:
     """Act on the new figures of another sub-account. It posts only what changes here."""
-    partitions, ledger, name = state.partitions, state.ledger, account.name
-    assert ledger is not None, "nobody counts"
+    partitions = state.partitions
+    ledger = state.started_ledger
+    name = account.name
     spend(state, _REPORT_UNITS)
     if not any(name in partitions.wants[each] for each in (Purpose.MARGIN, Purpose.SETTLEMENT)):
         cover_by_others(state, account)

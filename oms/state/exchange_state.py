@@ -102,7 +102,7 @@ from replicated_exchange.oms.state.venue_fills import VenueFills
 from replicated_exchange.oms.state.waiting_commands import Waiter, Waiting
 from replicated_exchange.oms.state.watchlists import Watchlists
 from replicated_exchange.oms.state.work import JobKind, Work
-from replicated_exchange.oms.state.work_quotas import Debts
+from replicated_exchange.oms.state.work_quotas import WorkQuotas
 from replicated_exchange.oms.terms import Terms
 from replicated_exchange.oms.version import CURRENT_RULES, Rules
 
@@ -151,7 +151,7 @@ class ExchangeState:
     cancels: Cancels = field(default_factory=Cancels)
     work: Work = field(default_factory=Work)
     waiting: Waiting = field(default_factory=Waiting)
-    debts: Debts = field(default_factory=Debts)
+    work_quotas: WorkQuotas = field(default_factory=WorkQuotas)
     ledger: Ledger | None = None  # None while cash and positions are not tracked
     statuses: Statuses = field(default_factory=Statuses)
     proposals: Proposals = field(default_factory=Proposals)
@@ -343,6 +343,12 @@ class ExchangeState:
             if some == 0:
                 self.retired_names.popleft()
             freed += some
+
+    @property
+    def started_ledger(self) -> Ledger:
+        """The ledger, for code that runs only where cash and positions are tracked."""
+        assert self.ledger is not None, "there is no ledger"
+        return self.ledger
 
     @property
     def number_base(self) -> int:
@@ -580,12 +586,12 @@ class ExchangeState:
 
     def choose_all_warned_sessions(self) -> None:
         """Choose again after a restore, once the customers are known."""
-        assert self.ledger is not None, "nobody counts"
-        for firm in self.ledger.firms.values():
+        ledger = self.started_ledger
+        for firm in ledger.firms.values():
             firm.session = ""
         for session in self.session_list:
-            self._offer_for_warnings(session, self.ledger.accounts[session.account.account])
-        for account in self.ledger.roster:
+            self._offer_for_warnings(session, ledger.accounts[session.account.account])
+        for account in ledger.roster:
             if account.name not in self.sessions_of.keys():  # noqa: SIM118  without the idle ones
                 account.session = self.sessions_of.get(account.name, [""])[0]
 

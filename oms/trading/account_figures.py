@@ -35,13 +35,13 @@ def whole_figures(state: ExchangeState, account: AccountState) -> Figures:
 
 def figures_of(state: ExchangeState, account: AccountState) -> Figures:
     """In this partition. O(positions + obligations)."""
-    assert state.ledger is not None, "nobody counts"
-    name, rates = account.name, state.ledger.usual_rates(account)
+    ledger = state.started_ledger
+    name, rates = account.name, ledger.usual_rates(account)
     positions = account.positions.values()
     values = [each.quantity * each.payout_price for each in positions if each.quantity]
     is_margin = account.account_type == _MARGIN
     is_dated = account.account_type == AccountType.CASH and follows_ledger(state)
-    is_dated = is_dated and (state.ledger.has_cycles or state.is_divided)
+    is_dated = is_dated and (ledger.has_cycles or state.is_divided)
     figures = Figures(
         cash=account.cash,
         equity=account.equity,

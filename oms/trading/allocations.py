@@ -42,8 +42,8 @@ def changes(source: str, allocation: Allocation, sign: int) -> Rows:
 
 
 def _position(state: ExchangeState, account: str, symbol: str) -> Position:
-    assert state.ledger is not None, "nobody counts"
-    return state.ledger.accounts[account].position_in(state.ledger.securities[symbol])
+    ledger = state.started_ledger
+    return ledger.accounts[account].position_in(ledger.securities[symbol])
 
 
 def _book(

@@ -147,8 +147,7 @@ class Reversal:
         cash: int,
         is_in_close: bool,
     ) -> None:
-        assert state.ledger is not None, "nobody counts"
-        self._state, self._securities = state, state.ledger.securities
+        self._state, self._securities = state, state.started_ledger.securities
         self._account = account = position.account
         self._symbol = position.security.symbol
         self._revision = revision = _Revision(position, edit, state.closes.ended)

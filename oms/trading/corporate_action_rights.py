@@ -47,8 +47,7 @@ def assign(state: ExchangeState, symbol: str, quantity: int) -> list[Event]:
 
 @step_of(JobKind.ASSIGN)
 def _assign_some(state: ExchangeState, symbol: str, cursor: Cursor, room: int) -> Piece:
-    ledger = state.ledger
-    assert ledger is not None, "nobody counts"
+    ledger = state.started_ledger
     exercised, mark, first, owed, counted, assigned, accounts = _Progress(*map(int, cursor))
     roster, held = ledger.roster, ledger.securities[symbol].positions
     accounts = accounts or len(roster)

@@ -130,8 +130,8 @@ def change_securities(
 def _apply_some(state: ExchangeState, symbol: str, cursor: Cursor, room: int) -> Piece:
     if cursor:
         return correct_some(state, symbol, cursor, room)
-    ledger, action = state.ledger, state.recent_actions.applied[-1]
-    assert ledger is not None, "nobody counts"
+    ledger = state.started_ledger
+    action = state.recent_actions.applied[-1]
     assert ledger.sweep is not None, "no sweep is under way"
     terms, sweep, roster = action.terms, ledger.sweep, ledger.roster
     security, into = ledger.securities[symbol], ledger.securities.get(terms.into)

@@ -52,8 +52,8 @@ def _refusal_by_the_call(account: AccountState) -> str:
 
 def refusal_of_payout(state: ExchangeState, account: AccountState, amount: int) -> str:
     """Return why `amount`, which is above 0, cannot leave an account, or ""."""
-    ledger, rules = state.ledger, state.rules
-    assert ledger is not None, "nobody counts"
+    ledger = state.started_ledger
+    rules = state.rules
     free = withdrawable(state, account)
     rest, settled = state.rest_of(account.name), settled_part(state, account, free)
     cash, unsettled = account.cash + rest.cash, unsettled_cash(state, account) + rest.unsettled
@@ -118,8 +118,8 @@ def refusal_of_removal(
 ) -> str:
     """Return why so many shares of an instrument cannot move to another account, or "". They must
     be free and settled, and leave enough for the margin and for all that is withheld."""
-    ledger, rules = state.ledger, state.rules
-    assert ledger is not None, "nobody counts"
+    ledger = state.started_ledger
+    rules = state.rules
     position = account.positions.get(symbol)
     free = 0 if position is None else max(position.quantity - position.open_sell, 0)
     if position is None or shares > free:

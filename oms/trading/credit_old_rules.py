@@ -82,8 +82,8 @@ def _gain_of_the_day(state: ExchangeState, account: AccountState) -> int:
 
 def withdrawable(state: ExchangeState, account: AccountState) -> int:
     """The cash that an account does not need, and has not gained today. O(positions)."""
-    ledger, rules = state.ledger, state.rules
-    assert ledger is not None, "nobody counts"
+    ledger = state.started_ledger
+    rules = state.rules
     if account.is_called and account.account_type == _MARGIN:
         return 0
     free, at_cost = available_cash(account, rules), rules.pays_out_at_cost
@@ -234,11 +234,10 @@ def refusal_of_shares_by_the_firm(
 
 
 def buying_power(state: ExchangeState, account: AccountState) -> int:
-    assert state.ledger is not None, "nobody counts"
     available = available_to_buy(state, account)
     if account.account_type != _MARGIN:
         return available
-    rates = state.ledger.usual_rates(account)
+    rates = state.started_ledger.usual_rates(account)
     power = available * BASIS_POINTS // rates.initial_long_bps
     if credit_of(account, state.rules) < rates.min_equity:
         power = min(power, max(account.cash - account.held_buys - account.held_fees(), 0))

@@ -64,8 +64,7 @@ def difference_for(shares: int, cash_before: int, cash: int) -> int:
 def correct_some(state: ExchangeState, symbol: str, cursor: Cursor, room: int) -> Piece:
     """Give the next accounts their difference and the new mark, each in one step. The cursor has
     the dividend's number, its former cash and payment date, and the mark before and after."""
-    ledger = state.ledger
-    assert ledger is not None, "nobody counts"
+    ledger = state.started_ledger
     assert ledger.sweep is not None, "no sweep is under way"
     number, cash_before, date_before, mark_before, mark = cursor
     dividend, sweep, roster = state.dividends.kept[number], ledger.sweep, ledger.roster
@@ -104,7 +103,6 @@ def _book_difference(
     is_result: bool,
 ) -> list[Event]:
     """`before` has the former cash per share and payment date."""
-    assert state.ledger is not None, "nobody counts"
     (cash_before, date_before), shares = before, dividend.shares[account.name]
     if dividend.is_held and state.clearing.switches.settled_cash:
         late = 0
@@ -116,5 +114,5 @@ def _book_difference(
         return []
     old, new = (decimal_text(each, CASH_DECIMALS) for each in (cash_before, dividend.cash))
     note = f"correction of {date_text(dividend.date)}: {new} instead of {old} per share"
-    moved = BookingReason.DIVIDEND, amount, state.ledger.securities[dividend.symbol]
+    moved = BookingReason.DIVIDEND, amount, state.started_ledger.securities[dividend.symbol]
     return book(state, account, *moved, realized=amount, is_result=is_result, note=note)

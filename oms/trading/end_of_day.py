@@ -107,11 +107,10 @@ def _close_accounts(state: ExchangeState) -> list[Event]:
 @step_of(JobKind.CLOSE_ACCOUNTS)
 def _close_some(state: ExchangeState, subject: str, cursor: Cursor, room: int) -> Piece:
     """The day ends with the last piece of its last revaluation."""
-    assert state.ledger is not None, "nobody counts"
     for job in ((JobKind.APPLY_ACTION, state.tasks.adjusted), (JobKind.RESTATE, "")):
         if state.work.has(*job):  # the sweep of an operator's command ends first
             return take_turn(state, *job, room), cursor
-    if close_some_accounts(state, state.ledger, room):
+    if close_some_accounts(state, state.started_ledger, room):
         return _books_closed(state, cursor), None
     return [], cursor
 

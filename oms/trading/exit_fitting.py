@@ -50,8 +50,7 @@ def _job_of(account: AccountState) -> tuple[int, str]:
 
 @step_of(JobKind.FIT_EXITS)
 def _fit_some(state: ExchangeState, name: str, symbols: Cursor, room: int) -> Piece:
-    assert state.ledger is not None, "nobody counts"
-    positions = state.ledger.accounts[name].positions
+    positions = state.started_ledger.accounts[name].positions
     events: list[Event] = []
     left = []
     for symbol in symbols:

@@ -198,7 +198,6 @@ def held_gains(state: ExchangeState, name: str) -> int:
 def close_account(state: ExchangeState, account: AccountState) -> int:
     """Record what an account has gained today and what it leaves uncovered. The sweep of the close
     has revalued it, and has not yet passed it. Return the units of work."""
-    assert state.ledger is not None, "nobody counts"
     holds, name = state.gain_holds, account.name
     cover, step, traded = _end_day(holds, account)
     lack, was_uncovered = _lack(state, account, cover), name in holds.uncovered
@@ -229,7 +228,7 @@ def close_account(state: ExchangeState, account: AccountState) -> int:
         stayed = sorted((0, spare, free))[1]
         present = sorted((0, kept[at] + spare, _payable(trades)))[1]
         spare -= stayed
-        now = _confirmed(trades, state.ledger.securities[at[0]])
+        now = _confirmed(trades, state.started_ledger.securities[at[0]])
         now = now._replace(paid_out=now.paid_out + free - stayed)
         owed = max(lack + total - kept[at], 0) if lack is not None and at in liable else 0
         new = Weights(

@@ -139,8 +139,7 @@ def watch_limits(state: ExchangeState) -> list[Event]:
     """Read the meters of the accounts that the last command touched, and emit LimitNeared for each
     newly reached level. The breach action runs when the net value or the loss reaches its limit and
     whenever it rises further. Accounts come first, then firms, each by name."""
-    ledger = state.ledger
-    assert ledger is not None, "nobody counts"
+    ledger = state.started_ledger
     events: list[Event] = []
     while ledger.touched:  # a halt gives turns to other orders, which may trade
         accounts = sorted(dict.fromkeys(ledger.touched), key=_name)

@@ -11,9 +11,8 @@ from replicated_exchange.oms.trading.work import Piece, begin_job, spend, step_o
 def follow_loss_limit(state: ExchangeState, firm: DaySums) -> None:
     """Call this after a change of the firm's limits. A new limit is compared with the loss when all
     accounts count for it."""
-    assert state.ledger is not None, "nobody counts"
     if not state.rules.operates_in_pieces:
-        state.ledger.watch_losses(firm, EVERY_ACCOUNT)
+        state.started_ledger.watch_losses(firm, EVERY_ACCOUNT)
     elif not _is_done(firm):
         begin_job(state, JobKind.WATCH_LOSSES, firm.name, ())
 
@@ -21,8 +20,7 @@ def follow_loss_limit(state: ExchangeState, firm: DaySums) -> None:
 @step_of(JobKind.WATCH_LOSSES)
 def _watch_some(state: ExchangeState, name: str, cursor: Cursor, room: int) -> Piece:
     """The cursor repeats `watched_below`, so that a snapshot has it."""
-    ledger = state.ledger
-    assert ledger is not None, "nobody counts"
+    ledger = state.started_ledger
     firm = ledger.firms[name]
     spend(state, ledger.watch_losses(firm, room))
     if not _is_done(firm):

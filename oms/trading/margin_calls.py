@@ -176,8 +176,7 @@ def amount_of_call(state: ExchangeState, account: AccountState) -> int:
 
 def call_facts(state: ExchangeState, account: AccountState) -> tuple[Any, ...]:
     """The fields of AccountCalled after the account, as of now; () without a call."""
-    ledger = state.ledger
-    assert ledger is not None, "nobody counts"
+    ledger = state.started_ledger
     call = ledger.calls.open.get(account.name)
     if call is None:
         return ()
@@ -315,8 +314,7 @@ def _open_orders(state: ExchangeState, account: str, first: int, after: int) -> 
 @step_of(JobKind.CANCEL_ADDING_ORDERS)
 def _cancel_some(state: ExchangeState, name: str, cursor: Cursor, room: int) -> Piece:
     """Cancel orders, newest first within a piece, until the rest only closes positions."""
-    assert state.ledger is not None, "nobody counts"
-    account = state.ledger.accounts[name]
+    account = state.started_ledger.accounts[name]
     if not (state.statuses.is_called(name) or state.partitions.returned_ns):  # or a missed call
         return [], None
     most = room // _ORDER_UNITS + 1
@@ -355,8 +353,7 @@ def _cancel_some(state: ExchangeState, name: str, cursor: Cursor, room: int) -> 
 
 def credit_facts(state: ExchangeState, account: AccountState) -> tuple[Any, ...]:
     """The fields of AccountReported from `maintenance` on."""
-    ledger = state.ledger
-    assert ledger is not None, "nobody counts"
+    ledger = state.started_ledger
     is_margin = account.account_type == AccountType.MARGIN
     own = figures_of(state, account) if account.lends_at_marks else None
     unsettled = own.unsettled if own else unsettled_cash(state, account)

@@ -147,8 +147,7 @@ def liquidate(state: ExchangeState) -> list[Event]:
 def _liquidate_some(state: ExchangeState, subject: str, cursor: Cursor, room: int) -> Piece:
     """The cursor is the number of calls that the round has still to visit. A `subject` is an
     account about which all partitions have just answered."""
-    ledger = state.ledger
-    assert ledger is not None, "nobody counts"
+    ledger = state.started_ledger
     calls = ledger.calls.open
     left = min(cursor[0], len(calls)) if ledger.margin_rules.liquidates else 0
     if (subject and subject not in calls) or state.partitions.returned_ns:

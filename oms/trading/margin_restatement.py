@@ -41,8 +41,7 @@ def restate_positions(state: ExchangeState, closes: Mapping[str, int] | None = N
 
 @step_of(JobKind.RESTATE)
 def _restate_some(state: ExchangeState, subject: str, cursor: Cursor, room: int) -> Piece:
-    ledger = state.ledger
-    assert ledger is not None, "nobody counts"
+    ledger = state.started_ledger
     assert ledger.sweep is not None, "no sweep is under way"
     sweep, roster, closes = ledger.sweep, ledger.roster, dict(cursor)
     units, first = 0, sweep.next_account

@@ -122,8 +122,7 @@ def _is_busy(state: ExchangeState) -> bool:
 
 @step_of(JobKind.REVALUE)
 def _revalue_some(state: ExchangeState, subject: str, cursor: Cursor, room: int) -> Piece:
-    ledger = state.ledger
-    assert ledger is not None, "nobody counts"
+    ledger = state.started_ledger
     sweep = ledger.sweep
     if sweep is None or sweep.closes:  # the end of the day has completed it
         return [], None
@@ -279,8 +278,7 @@ def _confirm(state: ExchangeState, ledger: Ledger, marked_ns: int) -> list[Event
 
 @step_of(JobKind.CONFIRM_CALLS)
 def _confirm_some(state: ExchangeState, subject: str, cursor: Cursor, room: int) -> Piece:
-    ledger = state.ledger
-    assert ledger is not None, "nobody counts"
+    ledger = state.started_ledger
     while _confirmation_is_due(ledger, cursor[0]):
         if room <= 0:
             return [], cursor

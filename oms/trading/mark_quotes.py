@@ -104,8 +104,7 @@ def _watch_quotes(turn: StageRun, done: int, moved: tuple[int, ...] | None = Non
     rest = visit_listings(turn, done, _to_look_at, _take_look)
     if moved is None:
         return rest
-    assert turn.state.ledger is not None, "nobody counts"
-    listings, securities = turn.state.listing_list, turn.state.ledger.security_list
+    listings, securities = turn.state.listing_list, turn.state.started_ledger.security_list
     end = rest[0][1] if rest else len(listings)
     moved += tuple(at for at in range(done, end) if listings[at].mark_price != securities[at].mark)
     if rest:
@@ -125,9 +124,10 @@ def _unsteady(
 ) -> Iterator[tuple[int, tuple[int, int]]]:
     """The screen of `_look_at`: places, each with its `_book_prices`. A look changes nothing while
     the last quote stands, is the range of the mark, and encloses all prices that it could move."""
-    assert state.ledger is not None, "nobody counts"
     quote_s = state.mark_rules.quote_s
-    marks = [each.mark or 1 for each in state.ledger.security_list[first : first + len(listings)]]
+    marks = [
+        each.mark or 1 for each in state.started_ledger.security_list[first : first + len(listings)]
+    ]
     old_ns, oldest_ns = now_ns - quote_s * _SECOND_NS, now_ns - STANDING_NS
     books, venues = _all_book_prices(state, first, marks), state.routing.venues
     for place, listing, mark, (bid, offer) in zip(count(first), listings, marks, books):
@@ -212,8 +212,7 @@ def _look_at(
     state: ExchangeState, listing: Listing, now_ns: int, book: tuple[int, int] | None = None
 ) -> _Look:
     """`book` has the `_book_prices`, if the caller knows them."""
-    assert state.ledger is not None, "nobody counts"
-    rules, mark = state.mark_rules, state.ledger.securities[listing.symbol].mark
+    rules, mark = state.mark_rules, state.started_ledger.securities[listing.symbol].mark
     traded = listing.traded_price
     if not rules.quote_s:
         return _Look(traded, (), ANY_PRICE)

@@ -189,10 +189,9 @@ def end_request(state: ExchangeState, purpose: int, name: str) -> list[Event]:
     by its sub-account, and nothing else starts."""
     partitions, ledger, is_answered = (
         state.partitions,
-        state.ledger,
+        state.started_ledger,
         may_decide(state, purpose, name),
     )
-    assert ledger is not None, "nobody counts"
     silent = partitions.wants[purpose].pop(name).silent
     if purpose in DECISIONS and state.is_divided:
         partitions.post(Topic.CASH, name)

@@ -130,7 +130,6 @@ def free_for_the_run(state: ExchangeState, account: AccountState) -> int:
 
 def relies_on_others(state: ExchangeState, account: AccountState) -> bool:
     """Whether its positions and orders pass their checks only with the other sub-accounts."""
-    assert state.ledger is not None, "nobody counts"
     credit, unheld = credit_of(account, state.rules), account.cash - account.held_buys
     of_sector = max(account.sectors.values(), default=0)
     if account.tracks_margin and credit < _credit_for(account, 0, of_sector):
@@ -139,7 +138,7 @@ def relies_on_others(state: ExchangeState, account: AccountState) -> bool:
         return unheld - account.held_fees() < late_cash(state, account)
     if account.account_type != AccountType.MARGIN:
         return False
-    is_small = credit < state.ledger.usual_rates(account).min_equity
+    is_small = credit < state.started_ledger.usual_rates(account).min_equity
     return free_cash(state, account) < 0 or (is_small and (unheld < 0 or borrows_shares(account)))
 
 

@@ -28,8 +28,9 @@ def is_unsure(state: ExchangeState) -> bool:
 
 def report_of(state: ExchangeState, account: AccountState, target: int) -> Report:
     """O(positions + obligations)."""
-    ledger, partitions, name = state.ledger, state.partitions, account.name
-    assert ledger is not None, "nobody counts"
+    ledger = state.started_ledger
+    partitions = state.partitions
+    name = account.name
     is_deciding = any(name in partitions.wants[each] for each in DECISIONS)
     is_deciding |= bool(sessions_awaiting_cash(state, name))
     call: tuple[int, ...] | None = tuple(ledger.calls.open.get(name, ()))
@@ -65,8 +66,8 @@ def _coarse(amount: int) -> int:
 def checksum_of(state: ExchangeState, account: AccountState, now_ns: int) -> int:
     """It changes when the others should get a new report, and is never 0. A small move of the marks
     does not count. For most accounts it is O(1)."""
-    ledger, name = state.ledger, account.name
-    assert ledger is not None, "nobody counts"
+    ledger = state.started_ledger
+    name = account.name
     values: list[object] = [account.cash, account.equity_before, account.gross_value]
     values += account.late_cash, held_gains(state, name), state.settlement_credit(name)
     values += _coarse(account.equity), _coarse(account.equity - account.need), is_unsure(state)

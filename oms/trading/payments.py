@@ -210,12 +210,12 @@ def refusal_by_limit(state: ExchangeState, command: Command) -> str:
 
 def total_of(state: ExchangeState, asset: str) -> int:
     """The cash ("") or the shares of all accounts. O(1) from the asset's first booking on."""
-    assert state.ledger is not None, "nobody counts"
+    ledger = state.started_ledger
     if (total := state.payments.totals.get(asset)) is not None:
         return total
     if asset:
-        return sum(each.quantity for each in state.ledger.securities[asset].positions.values())
-    return sum(each.cash for each in state.ledger.roster)
+        return sum(each.quantity for each in ledger.securities[asset].positions.values())
+    return sum(each.cash for each in ledger.roster)
 
 
 def count_booking(state: ExchangeState, asset: str, amount: int) -> None:

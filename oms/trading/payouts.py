@@ -50,7 +50,6 @@ def refusal_of_cash_out(state: ExchangeState, account: AccountState, amount: int
 def refusal_of_deliveries(state: ExchangeState, rows: Iterable[tuple[str, str, int]]) -> str:
     """Check rows of (account, symbol, shares), all of which exist. Shares below 0 are taken out, or
     add to a short position."""
-    assert state.ledger is not None, "nobody counts"
     changes: dict[tuple[str, str], int] = {}
     for name, symbol, quantity in rows:
         changes[name, symbol] = changes.get((name, symbol), 0) + quantity
@@ -59,7 +58,7 @@ def refusal_of_deliveries(state: ExchangeState, rows: Iterable[tuple[str, str, i
         for (name, symbol), quantity in changes.items():
             if quantity >= 0:
                 continue
-            account = state.ledger.accounts[name]
+            account = state.started_ledger.accounts[name]
             position = account.positions.get(symbol)
             held = 0 if position is None else max(position.quantity, 0)
             shares = -quantity if account.account_type == _CASH else min(-quantity, held)

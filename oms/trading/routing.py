@@ -21,7 +21,7 @@ from replicated_exchange.matching.types import (
     TimeInForce,
     is_within,
 )
-from replicated_exchange.oms.accounts.fee_rates import MILLION, ONE, Rate
+from replicated_exchange.oms.accounts.fee_rates import MILLION, ONE, Rate, rounded_fee
 from replicated_exchange.oms.events import (
     CancelReason,
     CancelRejectedResponseTo,
@@ -284,8 +284,7 @@ def is_covered(state: ExchangeState, order: Order, offer: Offer) -> bool:
 
 def fee_of(rate: Rate, quantity: int, price: int) -> int:
     """A venue's fee for a fill, rounded up. Neither a fee nor a rebate exceeds the value."""
-    value = quantity * price
-    return max(-value, min(-(-quantity * rate.of_a_share(price) // MILLION), value))
+    return rounded_fee(rate.of_a_share(price), quantity, price)
 
 
 def send_child(

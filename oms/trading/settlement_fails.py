@@ -111,19 +111,18 @@ def _is_secured(state: ExchangeState, name: str, symbol: str = "", more: int = 0
 
 
 def failed_value(state: ExchangeState, name: str, symbol: str = "", more: int = 0) -> int:
-    assert state.ledger is not None, "nobody counts"
-    account, owed = state.ledger.accounts[name], 0
+    ledger = state.started_ledger
+    account, owed = ledger.accounts[name], 0
     for each, fail in state.clearing.fails.get(name, {}).items():
         position = account.positions.get(each)
         short = position.open_sell - position.quantity if position else 0
         shares = max(short + more * (each == symbol), fail.lacking)
-        owed += shares * state.ledger.securities[each].mark
+        owed += shares * ledger.securities[each].mark
     return owed
 
 
 def _is_overdue(state: ExchangeState, symbol: str, fail: Fail, is_secured: bool) -> bool:
-    assert state.ledger is not None, "nobody counts"
-    is_spared = is_secured and not state.ledger.securities[symbol].is_hard_to_borrow
+    is_spared = is_secured and not state.started_ledger.securities[symbol].is_hard_to_borrow
     return fail.lacking > 0 and not is_spared and has_come(state, fail.close_out_date)
 
 

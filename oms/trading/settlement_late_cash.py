@@ -120,12 +120,14 @@ def payable_later(state: ExchangeState, account: AccountState) -> int:
 def _without_a_trade(state: ExchangeState, account: AccountState) -> int:
     """The dividends and claims that an account has not received. The ledger states them in one sum
     with its collateral, which is there to pay for the shares that it has borrowed."""
-    assert state.ledger is not None, "nobody counts"
     if not follows_ledger(state):
         unpaid = (each for each in state.dividends.kept.values() if each.payment_date)
         held = ((max(each.shares.get(account.name, 0), 0), each.cash) for each in unpaid)
         return sum(share(shares, cash, CASH_PER_UNIT) for shares, cash in held)
-    stated, securities = state.receivables.stated.get(account.name, {}), state.ledger.securities
+    stated, securities = (
+        state.receivables.stated.get(account.name, {}),
+        state.started_ledger.securities,
+    )
     borrowed = sum(
         shares * securities[asset].mark
         for (_, symbol, asset), shares in stated.items()

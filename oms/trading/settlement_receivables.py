@@ -203,8 +203,7 @@ def note_run(state: ExchangeState, date: int) -> None:
 def _prices(state: ExchangeState, symbols: Iterable[str]) -> dict[str, int]:
     """At least the closing prices, at which the ledger marks. An operator's mark replaces only one
     of the nodes' two, and an instrument without a close has the price that an action implies."""
-    assert state.ledger is not None, "nobody counts"
-    listings, securities = state.listings, state.ledger.securities
+    listings, securities = state.listings, state.started_ledger.securities
     prices = {each: max(listings[each].previous_close, securities[each].close) for each in symbols}
     for action in state.recent_actions.applied:
         if (into := action.terms.into) in prices and action.terms.distribution[0]:
@@ -377,7 +376,6 @@ def follow_settings(state: ExchangeState, *, asks: bool = True) -> None:
 def _unsettled_so_far(state: ExchangeState) -> Iterator[tuple[int, str, str, int]]:
     """Rows of (date, account, asset, amount) for all that has waited without a ledger."""
     clearing, date_of = state.clearing, dates_of_the_day(state)
-    assert state.ledger is not None, "nobody counts"
     for date, amounts in clearing.unsettled.items():
         yield from ((date, name, CASH, amount) for name, amount in amounts.items())
     for date, shares in clearing.unsettled_shares.items():
@@ -389,7 +387,7 @@ def _unsettled_so_far(state: ExchangeState) -> Iterator[tuple[int, str, str, int
     for name, allocated in clearing.allocated_cash.items():
         yield from ((date_of(symbol), name, CASH, amount) for symbol, amount in allocated.items())
     latest = max(map(date_of, ("", *clearing.cycles)))
-    for account in state.ledger.roster:
+    for account in state.started_ledger.roster:
         yield latest, account.name, CASH, account.sold_value
         for symbol in sorted(name for name, each in account.positions.items() if each.traded_qty):
             bought, _ = shares_of_the_day(account.positions[symbol], state.trades.last_numbers[1])

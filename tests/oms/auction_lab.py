@@ -49,7 +49,7 @@ class Auctions(Driver):
         protection depend."""
         for state in self.states:
             state.work.spend(self.now_ns - 1, 0)
-            state.debts.start_entry(10**12)
+            state.work_quotas.start_entry(10**12)
             for name in state.waiting.end_pauses(-1, lambda name: False):
                 state.sessions[name].waits = state.waiting.has(name)
             state.cancels.count(self.now_ns - 1, 0, 0)

@@ -513,8 +513,8 @@ def test_a_tick_that_is_not_due_would_only_move_the_time(seed):
             assert quiet.apply((CommandKind.CLOCK_TICK,), later_ns) == []
             idle = ExchangeStateMachine.restore(machine.snapshot_parts())
             idle.apply_all([], later_ns)  # time pays debts off, whichever entry moves it
-            assert quiet.state.debts.of_firms == idle.state.debts.of_firms
-            quiet.state.debts = machine.state.debts
+            assert quiet.state.work_quotas.of_firms == idle.state.work_quotas.of_firms
+            quiet.state.work_quotas = machine.state.work_quotas
             quiet.state.last_time_ns = machine.state.last_time_ns
             assert list(quiet.snapshot_parts()) == list(machine.snapshot_parts())
     assert due > 100

@@ -211,7 +211,7 @@ def test_neither_a_large_sweep_nor_the_stops_that_it_triggers_make_a_lasting_deb
     market.apply(*(market.order("C", BUY, 10, 0, **stop) for _ in range(MANY)))
     events, debts = market.apply(market.order("B", BUY, 50 * MANY, 0)), []
     while market.has_work:
-        debts += market.machine.state.debts.of_firms.values()
+        debts += market.machine.state.work_quotas.of_firms.values()
         events += market.apply(CONTINUE)
     assert (bought(events, "B"), bought(events, "C")) == (50 * MANY, 10 * MANY)
     assert max(debts) < 2 * work.UNITS_TOGETHER

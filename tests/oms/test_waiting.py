@@ -15,7 +15,7 @@ from replicated_exchange.oms.commands import CommandKind as Kind
 from replicated_exchange.oms.events import CancelReason, EventKind, RejectReason
 from replicated_exchange.oms.operators.limits import limits_change
 from replicated_exchange.oms.state import cancels, waiting_commands, work
-from replicated_exchange.oms.state.work_quotas import Debts
+from replicated_exchange.oms.state.work_quotas import WorkQuotas
 from replicated_exchange.oms.state_machine import ExchangeStateMachine
 from replicated_exchange.oms.terms import Instruction
 from replicated_exchange.oms.trading import market_change_stages, terms_checks
@@ -279,7 +279,7 @@ def trades_of_each_command(script):
             pieces += machine.state.work.busy
             # A new budget at the same time, because the display sizes of icebergs depend on it.
             machine.state.work.spend(now_ns, -machine.state.work.spent(now_ns))
-            machine.state.debts = Debts()
+            machine.state.work_quotas = WorkQuotas()
             machine.state.waiting.end_pauses(-1, lambda name: False)
             events += machine.apply(CONTINUE, now_ns)
         yield [each for each in events if each[0] == EventKind.ORDER_EXECUTED]

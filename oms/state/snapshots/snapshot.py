@@ -128,7 +128,7 @@ from replicated_exchange.oms.state.venue_fills import VenueFills
 from replicated_exchange.oms.state.waiting_commands import Waiting
 from replicated_exchange.oms.state.watchlists import Watchlists
 from replicated_exchange.oms.state.work import Work
-from replicated_exchange.oms.state.work_quotas import Debts
+from replicated_exchange.oms.state.work_quotas import WorkQuotas
 from replicated_exchange.oms.version import RULES, RULES_VERSION, Rules
 
 SNAPSHOT_VERSION: Final = 5
@@ -202,7 +202,7 @@ SECTIONS: Final[dict[str, Callable[[Iterable[Part]], Any]]] = {
     "order_amounts": OrderAmounts,
     "band_interest": BandInterest,
     "stop_edges": StopEdges,
-    "debts": Debts,
+    "debts": WorkQuotas,
     "signups": Signups,
     "cohorts": Cohorts,
     "partitions": Partitions,
@@ -211,6 +211,8 @@ SECTIONS: Final[dict[str, Callable[[Iterable[Part]], Any]]] = {
 }
 """Fields of ExchangeState that store themselves: `rows()` yields tuples of plain values, none while
 the field has its initial value, and the class takes these rows back (with lists for tuples)."""
+_FIELD_OF_SECTION: Final = {name: name for name in SECTIONS} | {"debts": "work_quotas"}
+"""The names of the sections are part of the format, so one differs from that of its field."""
 
 _HOURS: Final = _Fields("is_loaded", "market_hours_started", "random_state", "system_hours_ended")
 _SESSION: Final = _Fields(
@@ -600,7 +602,7 @@ def _restore_records(
 
 def _sections(state: ExchangeState) -> dict[str, list[tuple[Any, ...]]]:
     """The rows of the SECTIONS that have any, and of those that other objects hold."""
-    found = {name: getattr(state, name).rows() for name in SECTIONS}
+    found = {name: getattr(state, field).rows() for name, field in _FIELD_OF_SECTION.items()}
     found["marks"] = mark_rows(state.listings)
     if len(state.users) > ROWS_PER_PART and state.rules.version > _USERS_IN_FIRST_PART:
         found["users"] = state.users.rows()
@@ -618,8 +620,10 @@ def _restore_sections(state: ExchangeState, parts: Iterator[Part], lengths: Part
             restore_marks(state.listings, rows)
         elif name == "day_trades":
             restore_day(state.ledger, rows)
+        elif name == "users":
+            state.users = Users(rows)
         else:
-            setattr(state, name, (Users if name == "users" else SECTIONS[name])(rows))
+            setattr(state, _FIELD_OF_SECTION[name], SECTIONS[name](rows))
         deque(rows, maxlen=0)
 
 

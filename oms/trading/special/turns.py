@@ -126,7 +126,7 @@ class Turns(Sweeps):
         has_ended = self._continue_turn(turn)
         if state.rules.rations_work:
             units = before - self._room - self._plain_units
-            state.debts.add(state.sessions[turn.order.owner].account, units)
+            state.work_quotas.use(state.sessions[turn.order.owner].account, units)
         return has_ended
 
     def _continue_turn(self, turn: MatchProgress) -> bool:
