@@ -103,3 +103,53 @@ def trimmed(record: Record) -> tuple[Any, ...]:
             break
         values.pop()
     return tuple(values)
+
+
+def whole(record: Record) -> tuple[Any, ...]:
+    """Return the plain form of a record that is always sent with all its fields."""
+    values = [*record]
+    values[0] = int(record.kind)
+    return tuple(values)
+
+
+def up_to(record: Record, last_field: str) -> tuple[Any, ...]:
+    """Return the plain form of a record that ends with this field, whatever value it has."""
+    return whole(record)[: record._fields.index(last_field) + 1]
+
+
+def as_long_as(original: tuple[object, ...], changed: Record) -> tuple[Any, ...]:
+    """Return the plain form of a changed record, with the fields that its original had."""
+    return tuple(changed)[: len(original)]
+
+
+def session_of(command: Command) -> str:
+    """Return the session of any member's command, without the cost of a conversion."""
+    session: str = command[1]
+    return session
+
+
+def reader(command_class: type[_Record], *, may_omit: int = 0) -> Callable[[Command], _Record]:
+    """Return a function that converts the commands of one class. It raises ValueError for a wrong
+    number of fields. Old log entries may lack the last `may_omit` of the documented fields.
+
+    For a documented class that has a full one, the function returns the full class only if the
+    command has optional fields. `isinstance` then shows whether a field was absent or empty.
+    """
+    full: Any = getattr(commands, f"Full{command_class.__name__}", command_class)
+    defaults = tuple(full._field_defaults.values())
+    by_length: dict[int, tuple[Any, tuple[object, ...]]] = {
+        len(full._fields) - absent: (full, defaults[len(defaults) - absent :])
+        for absent in range(len(optional_fields(full)) + may_omit + 1)
+    }
+    by_length[len(command_class._fields)] = command_class, ()
+
+    def read_one(command: Command) -> _Record:
+        try:
+            record_class, absent = by_length[len(command)]
+        except KeyError:
+            raise ValueError(f"wrong number of values to unpack: {command!r}") from None
+        # This is twice as fast as a call of the class, and each order comes this way.
+        record: _Record = tuple.__new__(record_class, (*command, *absent))
+        return record
+
+    return read_one
