@@ -4,6 +4,7 @@ range."""
 from __future__ import annotations
 
 import ast
+import dataclasses
 import inspect
 import re
 import textwrap
@@ -101,13 +102,19 @@ def _default(key: Key) -> str:
 
 def _texts(section: type[Any]) -> dict[str, str]:
     """The text below the declaration of each key, first those of the section itself. Reads the
-    source, since Python does not keep these texts."""
+    source, since Python does not keep these texts. A key that is derived from a table has its text
+    in the metadata of its field."""
+    derived = {item.name: item.metadata.get("text") for item in dataclasses.fields(section)}
     found: dict[str, str] = {}
     for part in section.__mro__[:-1]:
         (declared,) = ast.parse(textwrap.dedent(inspect.getsource(part))).body
         assert isinstance(declared, ast.ClassDef), part
+        written: dict[str, str] = {}
         for item, below in zip(declared.body, declared.body[1:], strict=False):
             match item, below:
                 case ast.AnnAssign(target=ast.Name(name)), ast.Expr(ast.Constant(str(text))):
-                    found.setdefault(name, text)
+                    written[name] = text
+        for name in inspect.get_annotations(part):
+            if own_text := written.get(name) or derived.get(name):
+                found.setdefault(name, own_text)
     return found

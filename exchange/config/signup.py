@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+import inspect
+from dataclasses import dataclass, field
 from decimal import Decimal
-from typing import Annotated, Final
+from typing import Annotated, Final, TypeVar
 
 from msgspec import Meta
 
@@ -21,7 +22,15 @@ from replicated_exchange.exchange.config.keys import (
 )
 from replicated_exchange.exchange.config.members import LARGEST_QUANTITY, LARGEST_VALUE
 from replicated_exchange.gateway.web.signup_settings import SignupSettings
-from replicated_exchange.oms.accounts.limits import IN_MONEY, AccountType, BreachAction, Limits
+from replicated_exchange.oms.accounts.limits import (
+    IN_MONEY,
+    LIMIT_TABLE,
+    AccountType,
+    BreachAction,
+    Limit,
+    Limits,
+    Unit,
+)
 from replicated_exchange.oms.state.signups import SignupMode, SignupRules
 from replicated_exchange.oms.version import USERS_MAX
 
@@ -39,9 +48,42 @@ _KYC_URL: Final = Kind(
 _Count = Annotated[int, Meta(ge=0, le=10**12, examples=[1_000])]
 _Rate = Annotated[int, Meta(ge=0, le=1_000_000, examples=[100])]
 _Amount = Annotated[int | Decimal, AMOUNT]
+_TYPE_OF_UNIT: Final = {
+    Unit.MONEY: _Amount,
+    Unit.COUNT: _Count,
+    Unit.PER_SECOND: _Rate,
+    Unit.BPS: _Rate,
+}
+_Section = TypeVar("_Section")
+
+
+def _limit_text(limit: Limit) -> str:
+    """The text of a limit's key. That of the first one also introduces the others."""
+    if limit is not LIMIT_TABLE[0]:
+        return limit.signup_text
+    following = len(LIMIT_TABLE)  # the other limits, and breach_action
+    count = {11: "eleven", 12: "twelve"}.get(following, following)
+    return (
+        f"{limit.signup_text} This key and the next {count} are its "
+        "[limits](../rules/accounts.md#risk-limits); 0: no limit."
+    )
+
+
+def _with_limit_keys(section: type[_Section]) -> type[_Section]:
+    """Declare a key for each limit, in front of `breach_action`."""
+    annotations: dict[str, object] = {}
+    for name, annotation in inspect.get_annotations(section).items():
+        if name == "breach_action":
+            annotations |= {limit.name: _TYPE_OF_UNIT[limit.unit] for limit in LIMIT_TABLE}
+        annotations[name] = annotation
+    section.__annotations__ = annotations
+    for limit in LIMIT_TABLE:
+        setattr(section, limit.name, field(default=0, metadata={"text": _limit_text(limit)}))
+    return section
 
 
 @dataclass(frozen=True)
+@_with_limit_keys
 class SignupSection(SignupSettings):
     """[Sign-up](../use/signup.md) of customers, and the template of their accounts. `exchange
     config apply` gives an existing exchange `mode` and the keys from `max_accounts` to
@@ -63,29 +105,6 @@ class SignupSection(SignupSettings):
     """Largest quantity of one order."""
     order_value_limit: _Amount = 0
     """Largest price times quantity of one order, in currency; 0: no limit."""
-    max_long: _Count = 0
-    """Shares that it may hold of one instrument. This key and the next eleven are its
-    [limits](../rules/accounts.md#risk-limits); 0: no limit."""
-    max_short: _Count = 0
-    """Shares of one instrument that it may be short."""
-    max_gross_value: _Amount = 0
-    """Value that it may buy and sell in a trading day."""
-    max_net_value: _Amount = 0
-    """Difference between the values that it buys and sells in a trading day."""
-    max_day_loss: _Amount = 0
-    """Fall of its equity in a trading day."""
-    max_orders: _Count = 0
-    """Its orders in a trading day."""
-    max_orders_per_s: _Rate = 0
-    """Its orders and replaces in a second."""
-    max_repeats: _Rate = 0
-    """Its identical orders in a row within a second."""
-    max_volume_bps: _Rate = 0
-    """Its share of the average daily volume, in 1/100 percent."""
-    max_concentration_bps: _Rate = 0
-    """Share of its credit that one position may be worth, in 1/100 percent."""
-    max_sector_bps: _Rate = 0
-    """The same for all positions of one sector."""
     breach_action: Annotated[BreachAction, BY_NAME] = BreachAction.WARN
     """The reaction when trades take it above a limit."""
     mails_per_address: Annotated[int, Meta(ge=1, le=100)] = 5

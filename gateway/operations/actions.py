@@ -9,7 +9,7 @@ from enum import StrEnum
 from functools import partial
 from typing import Annotated, Any, Final, Literal, Protocol
 
-from msgspec import UNSET, Meta, Struct, UnsetType
+from msgspec import UNSET, Meta, Struct, UnsetType, defstruct
 
 from replicated_exchange.cluster.codec import REASON_LENGTH
 from replicated_exchange.cluster.gaps import MAY_BE_PAID
@@ -25,7 +25,15 @@ from replicated_exchange.gateway.all_partitions.nodes import (
 from replicated_exchange.gateway.http.endpoint import Access, Call, Route
 from replicated_exchange.gateway.http.errors import ApiError, Code
 from replicated_exchange.gateway.operations.facts import PartitionQuery, change_number, partition_in
-from replicated_exchange.oms.accounts.limits import HIGHEST_VALUE, Scope, Setter, Status
+from replicated_exchange.oms.accounts.limits import (
+    HIGHEST_VALUE,
+    LIMIT_TABLE,
+    Limit,
+    Scope,
+    Setter,
+    Status,
+    Unit,
+)
 from replicated_exchange.oms.commands import (
     HOME,
     AdjustCash,
@@ -141,18 +149,32 @@ class Deposit(Struct, forbid_unknown_fields=True):
     askFirst: bool = False
 
 
-class LimitsChange(Struct, forbid_unknown_fields=True):
-    """Limits that the exchange sets. Values are decimal texts; "0" and 0 remove a limit, and what
-    is missing or "" stays as it is."""
+class WhoseLimits(Struct, forbid_unknown_fields=True):
+    """The fields of a LimitsChange that are no limits."""
 
     scope: Literal["firm", "account"]
     name: Annotated[str, Meta(min_length=1, max_length=64)]
     reason: Reason
-    maxGrossValue: Annotated[str, Meta(max_length=32)] = ""
-    maxNetValue: Annotated[str, Meta(max_length=32)] = ""
-    maxDayLoss: Annotated[str, Meta(max_length=32)] = ""
-    maxOrders: Annotated[int, Meta(ge=0, le=HIGHEST_VALUE - 1)] | None = None
-    maxOrdersPerS: Annotated[int, Meta(ge=0, le=HIGHEST_VALUE - 1)] | None = None
+
+
+def _limit_field(limit: Limit) -> tuple[str, Any, str | None]:
+    """Name, type and default of a limit in a request."""
+    if limit.unit is Unit.MONEY:
+        return limit.json_name, Annotated[str, Meta(max_length=32)], ""
+    return limit.json_name, Annotated[int, Meta(ge=0, le=HIGHEST_VALUE - 1)] | None, None
+
+
+_LIMITS_OF_FORM: Final = [limit for limit in LIMIT_TABLE if limit.operators_field]
+LimitsChange: Final = defstruct(
+    "LimitsChange",
+    [_limit_field(limit) for limit in _LIMITS_OF_FORM],
+    bases=(WhoseLimits,),
+    module=__name__,
+    namespace={
+        "__doc__": 'Limits that the exchange sets. Values are decimal texts; "0" and 0 remove a '
+        'limit, and what\nis missing or "" stays as it is.'
+    },
+)
 
 
 class FactorReset(Struct, forbid_unknown_fields=True):
@@ -317,16 +339,9 @@ class Actions:
 
     async def set_limits(self, call: Call) -> Outcome:
         """POST /v1/limits."""
-        asked: LimitsChange = call.body
+        asked: WhoseLimits = call.body
         scope = Scope[asked.scope.upper()]
-        wanted = {
-            "max_gross_value": _limit("maxGrossValue", asked.maxGrossValue),
-            "max_net_value": _limit("maxNetValue", asked.maxNetValue),
-            "max_day_loss": _limit("maxDayLoss", asked.maxDayLoss),
-            "max_orders": asked.maxOrders,
-            "max_orders_per_s": asked.maxOrdersPerS,
-        }
-        new = {name: value for name, value in wanted.items() if value is not None}
+        new = limits_in(asked)
         if not new:
             raise ApiError(
                 Code.INVALID_FIELD,
@@ -423,6 +438,17 @@ class Actions:
 
 def _route(path: str, handler: Any, summary: str, body: Any) -> Route:
     return Route("POST", path, handler, summary, Access.OPERATOR, body, answer=Outcome)
+
+
+def limits_in(change: Struct) -> dict[str, int]:
+    """The limits that a LimitsChange sets, by name. Raises ApiError."""
+    new = {}
+    for limit in _LIMITS_OF_FORM:
+        sent = getattr(change, limit.json_name)
+        value = _limit(limit.json_name, sent) if limit.unit is Unit.MONEY else sent
+        if value is not None:
+            new[limit.name] = value
+    return new
 
 
 def _limit(name: str, text: str) -> int | None:

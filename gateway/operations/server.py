@@ -82,6 +82,7 @@ from replicated_exchange.gateway.operations.signups import Signups, SignupSite
 from replicated_exchange.gateway.records.store_search import AskStore
 from replicated_exchange.gateway.ticker import Ticker
 from replicated_exchange.gateway.web.page import PAGE
+from replicated_exchange.gateway.web.page.limits import limits_module
 from replicated_exchange.gateway.web.page.status import Questions
 from replicated_exchange.oms.events.users import TO_OPERATIONS_PAGES, UserRole
 
@@ -325,7 +326,7 @@ class OperationsSite:
         add_public(application, "/healthz", healthz)
         add_public(application, "/metrics", _metrics)
         add_public(application, "/readyz", self._readyz)
-        Site(_PAGES).register(application)
+        Site(_PAGES, {"/web/page/limits.js": limits_module()}).register(application)
         return application
 
     def _routes(self) -> list[Route]:

@@ -68,6 +68,7 @@ from replicated_exchange.gateway.web.old_lists import OldLists
 from replicated_exchange.gateway.web.order_entry import WebOrderEntry
 from replicated_exchange.gateway.web.page import FOLDERS
 from replicated_exchange.gateway.web.page.app import app_files
+from replicated_exchange.gateway.web.page.limits import limits_module
 from replicated_exchange.gateway.web.page.status import ExchangeStatus
 from replicated_exchange.gateway.web.page.trading_status import TradingStatusHandlers
 from replicated_exchange.gateway.web.post_trade import PostTrade
@@ -345,7 +346,8 @@ class WebSite:
         for version, title in (("v1", "Exchange"), ("v2", "Exchange: Alpaca's interface")):
             of_version = [route for route in routes if route.is_of(version)]
             endpoints.register(application, [definition(version, title, of_version)])
-        Site(FOLDERS, app_files(self.settings.app_name)).register(application)
+        made = app_files(self.settings.app_name) | {"/limits.js": limits_module()}
+        Site(FOLDERS, made).register(application)
         return HttpServer(
             application,
             self.settings.http_names,

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from enum import IntEnum
+from enum import Enum, IntEnum, auto
 from typing import Final, NamedTuple
 
 from replicated_exchange.oms.price import format_amount
@@ -74,7 +74,11 @@ class BreachAction(IntEnum):
 
 class Limits(NamedTuple):
     """Limits of an account or a firm; 0 means unlimited. Values are in 1/10,000, and shares are per
-    instrument. A firm has only those of OF_FIRMS, which cover all its accounts together."""
+    instrument. A firm has only those of OF_FIRMS, which cover all its accounts together.
+
+    The order of the fields is a format, so a new limit goes last. It also needs a row in
+    LIMIT_TABLE.
+    """
 
     max_long: int = 0  # shares held, with those of open buy orders
     max_short: int = 0  # shares sold short, with those of open sell orders
@@ -105,8 +109,144 @@ class Limits(NamedTuple):
 NO_LIMITS: Final = Limits()
 LIMIT_COUNTS: Final = (len(NO_LIMITS.values()), len(NO_LIMITS))
 """The numbers of values that a SetLimits may have."""
-IN_MONEY: Final = ("max_gross_value", "max_net_value", "max_day_loss")
-OF_FIRMS: Final = (*IN_MONEY, "max_orders", "breach_action")
+
+
+class Unit(Enum):
+    """The unit of a limit, which decides how each interface reads and shows its value."""
+
+    MONEY = auto()
+    COUNT = auto()  # shares or orders
+    PER_SECOND = auto()
+    BPS = auto()  # 1/100 percent
+
+
+class FormField(NamedTuple):
+    """A field of a form. An empty field shows `hint`."""
+
+    label: str
+    hint: str
+
+
+class Limit(NamedTuple):
+    """All that the command line, the configuration, the APIs and the pages know about a limit."""
+
+    name: str
+    """Its field in Limits, its key in [signup] and, with dashes, its option."""
+    unit: Unit
+    help: str
+    """The help of its option of `exchange risk set`."""
+    signup_text: str
+    """The text of its key in the reference of the configuration, where "it" is a new account."""
+    label: str
+    """Its name on the page of risk users."""
+    is_of_firms: bool = False
+    """Whether a firm can have it too, for all its accounts together."""
+    leads_form: bool = False
+    """Whether the form of risk users shows it first."""
+    operators_field: FormField | None = None
+    """Its field on the operations page; None if operators set it only on the command line."""
+
+    @property
+    def json_name(self) -> str:
+        """Its name in requests and answers: maxDayLoss for max_day_loss."""
+        first, *others = self.name.split("_")
+        return first + "".join(map(str.title, others))
+
+
+LIMIT_TABLE: Final = (
+    Limit(
+        "max_long",
+        Unit.COUNT,
+        help="Long position in one instrument, including open buy orders.",
+        signup_text="Shares that it may hold of one instrument.",
+        label="Shares held",
+    ),
+    Limit(
+        "max_short",
+        Unit.COUNT,
+        help="Short position in one instrument, including open sell orders.",
+        signup_text="Shares of one instrument that it may be short.",
+        label="Shares sold short",
+    ),
+    Limit(
+        "max_gross_value",
+        Unit.MONEY,
+        help="Value bought plus value sold in a day, including open orders.",
+        signup_text="Value that it may buy and sell in a trading day.",
+        label="Bought, sold and open",
+        is_of_firms=True,
+        operators_field=FormField("Bought and sold", "5,000,000.00"),
+    ),
+    Limit(
+        "max_net_value",
+        Unit.MONEY,
+        help="Difference between bought and sold in a day.",
+        signup_text="Difference between the values that it buys and sells in a trading day.",
+        label="Net bought or sold",
+        is_of_firms=True,
+        operators_field=FormField("Difference between bought and sold", "1,000,000.00"),
+    ),
+    Limit(
+        "max_day_loss",
+        Unit.MONEY,
+        help="Daily loss: the fall in equity from trades, fees and prices.",
+        signup_text="Fall of its equity in a trading day.",
+        label="Daily loss",
+        is_of_firms=True,
+        leads_form=True,
+        operators_field=FormField("Daily loss", "50,000.00"),
+    ),
+    Limit(
+        "max_orders",
+        Unit.COUNT,
+        help="Orders accepted in a day.",
+        signup_text="Its orders in a trading day.",
+        label="Orders per day",
+        is_of_firms=True,
+        operators_field=FormField("Orders", "100,000"),
+    ),
+    Limit(
+        "max_orders_per_s",
+        Unit.PER_SECOND,
+        help="Orders and replaces of one session in a second.",
+        signup_text="Its orders and replaces in a second.",
+        label="Orders per second",
+        operators_field=FormField("Orders per second and session", "500"),
+    ),
+    Limit(
+        "max_repeats",
+        Unit.PER_SECOND,
+        help="Identical orders in a row within a second.",
+        signup_text="Its identical orders in a row within a second.",
+        label="Identical orders in a row",
+    ),
+    Limit(
+        "max_volume_bps",
+        Unit.BPS,
+        help="Share of the average daily volume, in 1/100 percent.",
+        signup_text="Its share of the average daily volume, in 1/100 percent.",
+        label="Daily volume, in bps",
+    ),
+    Limit(
+        "max_concentration_bps",
+        Unit.BPS,
+        help="Share of the credit in one instrument, in 1/100 percent.",
+        signup_text="Share of its credit that one position may be worth, in 1/100 percent.",
+        label="One instrument, in bps",
+    ),
+    Limit(
+        "max_sector_bps",
+        Unit.BPS,
+        help="Share of the credit in one sector, in 1/100 percent.",
+        signup_text="The same for all positions of one sector.",
+        label="One sector, in bps",
+    ),
+)
+"""The limits in the order in which the interfaces list them. The breach action is no limit, so each
+interface declares that itself."""
+
+IN_MONEY: Final = tuple(limit.name for limit in LIMIT_TABLE if limit.unit is Unit.MONEY)
+OF_FIRMS: Final = (*(limit.name for limit in LIMIT_TABLE if limit.is_of_firms), "breach_action")
 
 
 def lowest(limits: Iterable[Limits]) -> Limits:

@@ -6,6 +6,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
 
 from replicated_exchange.oms.accounts.limits import (
+    IN_MONEY,
     NO_LIMITS,
     BreachAction,
     Limits,
@@ -51,7 +52,7 @@ def _limit_field(name: str) -> Field:
             lambda old, new: max(new, BreachAction.WARN) >= old,
             lambda action: _ACTIONS.get(action, str(action)),
         )
-    shown = format_exactly if name.endswith(("_value", "_loss")) else str
+    shown = format_exactly if name in IN_MONEY else str
     return Field(name, lower_limit_is_safer, lambda limit: shown(limit) if limit else "none")
 
 

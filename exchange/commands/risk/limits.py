@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, NotRequired, TypedDict
 
 import click
 
@@ -37,14 +37,17 @@ from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.config.members import AccountSection
 from replicated_exchange.exchange.config.risk import ledger_command, margin_commands
 from replicated_exchange.exchange.terminal.output import Table, counted, joined, listed, report
+from replicated_exchange.oms import wire
 from replicated_exchange.oms.accounts.limits import (
     IN_MONEY,
+    LIMIT_TABLE,
     AccountType,
     BreachAction,
     Limits,
     Scope,
     Setter,
     Status,
+    Unit,
     limit_text,
 )
 from replicated_exchange.oms.accounts.quote_guard import QuoteRules
@@ -61,19 +64,15 @@ if TYPE_CHECKING:
 
 _MILLISECOND_NS: Final = 1_000_000
 _SETTERS: Final = {each.name.lower().replace("_", "-"): each for each in Setter}
-_HELP: Final = {
-    "max_long": "Long position in one instrument, including open buy orders.",
-    "max_short": "Short position in one instrument, including open sell orders.",
-    "max_gross_value": "Value bought plus value sold in a day, including open orders.",
-    "max_net_value": "Difference between bought and sold in a day.",
-    "max_day_loss": "Daily loss: the fall in equity from trades, fees and prices.",
-    "max_orders": "Orders accepted in a day.",
-    "max_orders_per_s": "Orders and replaces of one session in a second.",
-    "max_repeats": "Identical orders in a row within a second.",
-    "max_volume_bps": "Share of the average daily volume, in 1/100 percent.",
-    "max_concentration_bps": "Share of the credit in one instrument, in 1/100 percent.",
-    "max_sector_bps": "Share of the credit in one sector, in 1/100 percent.",
-}
+
+
+class _LimitsOutcome(TypedDict):
+    """The JSON of `risk set`. It has the last two keys if a new limit is reached already."""
+
+    name: str
+    limits: dict[str, int]
+    breach_status: NotRequired[str]
+    canceled_orders: NotRequired[int]
 
 
 @cli.group(epilog="Example: exchange risk show ACC1")
@@ -124,7 +123,7 @@ def show(config: Config, name: str, scope: Scope) -> None:
     report({**facts, "restricted": restricted}, *parts)
 
 
-def _quotes(rules: answers.QuoteProtection) -> dict[str, Any]:
+def _quotes(rules: answers.QuoteProtection) -> dict[str, str | int]:
     return {
         "symbol": rules["symbol"] or "all",
         "window ms": rules["window_ns"] // _MILLISECOND_NS,
@@ -135,10 +134,11 @@ def _quotes(rules: answers.QuoteProtection) -> dict[str, Any]:
 
 
 def _limit_options(function: Function) -> Function:
-    for limit, text in reversed(_HELP.items()):
-        number = BasisPoints(COUNT.min, COUNT.max) if limit.endswith("_bps") else COUNT
-        kind = str if limit in IN_MONEY else number
-        function = click.option(f"--{limit.replace('_', '-')}", type=kind, help=text)(function)
+    for limit in reversed(LIMIT_TABLE):  # click lists first the option that is added last
+        number = BasisPoints(COUNT.min, COUNT.max) if limit.unit is Unit.BPS else COUNT
+        kind = str if limit.unit is Unit.MONEY else number
+        option = click.option(f"--{limit.name.replace('_', '-')}", type=kind, help=limit.help)
+        function = option(function)
     return function
 
 
@@ -168,12 +168,13 @@ def set_limits(config: Config, name: str, scope: Scope, setter: str, **said: Any
     if not new:
         raise click.UsageError("name a limit, such as --max-gross-value 1000000")
     events = act_or_fail(config, limits_change(_SETTERS[setter], scope, name, new))
-    holding = next(LimitsSet(*event) for event in events if event[0] == EventKind.LIMITS_SET)
+    holding = next(wire.read(LimitsSet, each) for each in events if each[0] == EventKind.LIMITS_SET)
     shown = {each: value for each, value in Limits(*holding.limits)._asdict().items() if value}
     said_so = joined(f"{each} {limit_text(each, value)}" for each, value in shown.items())
-    facts: dict[str, Any] = {"name": name, "limits": shown}
+    facts: _LimitsOutcome = {"name": name, "limits": shown}
     if breach := breach_in(events):  # `act` has printed the sentence
-        facts |= {"breach_status": breach.status.name.lower(), "canceled_orders": breach.orders}
+        facts["breach_status"] = breach.status.name.lower()
+        facts["canceled_orders"] = breach.orders
     lines = [f"{name}: {said_so or 'no limits'}"]
     action = shown.get("breach_action", BreachAction.WARN)
     if action == BreachAction.WARN and shown.keys() & {"max_day_loss", "max_net_value"}:
@@ -420,9 +421,11 @@ def _set_status(
     whose, value = int(Scope[scope.upper()]), int(Status[status.upper()])
     kind = CommandKind.SET_STATUS_AS_FIRM if setter == "firm" else CommandKind.SET_STATUS
     events = act_or_fail(config, SetStatus(kind, whose, name, symbol, value))
-    found = [StatusSet(*event) for event in events if event[0] == EventKind.STATUS_SET]
-    now, status = found[0], Status(found[0].status).name.lower()
-    orders = sum(each.orders for each in found if each[:5] == now[:5])  # one of each partition
+    found = [wire.read(StatusSet, each) for each in events if each[0] == EventKind.STATUS_SET]
+    now = found[0]
+    status = Status(now.status).name.lower()
+    # Each partition reports the status with the orders that it cancels.
+    orders = sum(each.orders for each in found if _party(each) == _party(now))
     sentence = f"{scope} {name}".strip() + (f" in {symbol}" if symbol else "") + f" is {status}"
     if now.status != value:
         other = "firm" if now.by_firm else "exchange"
@@ -433,3 +436,7 @@ def _set_status(
         )
     facts = {"scope": scope, "name": name, "symbol": symbol, "status": status, "orders": orders}
     report(facts, sentence)
+
+
+def _party(event: StatusSet) -> tuple[str, int, str, str]:
+    return event.owner, event.scope, event.name, event.symbol

@@ -4,6 +4,7 @@ import { html, useEffect, useState } from "../../web/page/vendor/preact-htm.js";
 import { saveBlob } from "../../web/page/csv.js";
 import { Dialog } from "../../web/page/dialog.js";
 import { findNames } from "../../web/page/find.js";
+import { LIMIT_TABLE } from "../../web/page/limits.js";
 import { notify } from "../../web/page/notices.js";
 import { countText, exactText, priceText } from "../../web/page/numbers.js";
 import { Refusal, messageOf, requestOnce } from "../../web/page/requests.js";
@@ -112,6 +113,20 @@ export const RESET_FACTOR = {
   body: ({ user }) => ({ user }),
 };
 
+/** @type {Field[]} */
+const LIMIT_FIELDS = LIMIT_TABLE.flatMap(({ key, unit, operatorsField }) =>
+  operatorsField ? [{ name: key, ...operatorsField, isOptional: true, number: unit === "money" ? "amount" : "count" }] : []);
+
+/**
+ * An amount is sent as its text, and a count as a number. "" and null keep the limit.
+ * @param {Field} field
+ * @param {string} text
+ */
+function limitValue(field, text) {
+  if (field.number === "amount") return text;
+  return text ? Number(text) : null;
+}
+
 /** @type {Action} */
 export const LIMITS = {
   title: "Limits",
@@ -121,14 +136,13 @@ export const LIMITS = {
   fields: [
     { name: "scope", label: "Whose", options: [["account", "an account"], ["firm", "a firm"]] },
     { name: "name", label: "Name", names: ({ scope }) => scope },
-    { name: "maxGrossValue", label: "Bought and sold", isOptional: true, number: "amount", hint: "5,000,000.00" },
-    { name: "maxNetValue", label: "Difference between bought and sold", isOptional: true, number: "amount", hint: "1,000,000.00" },
-    { name: "maxDayLoss", label: "Daily loss", isOptional: true, number: "amount", hint: "50,000.00" },
-    { name: "maxOrders", label: "Orders", isOptional: true, number: "count", hint: "100,000" },
-    { name: "maxOrdersPerS", label: "Orders per second and session", isOptional: true, number: "count", hint: "500" },
+    ...LIMIT_FIELDS,
   ],
-  body: ({ scope, name, maxGrossValue, maxNetValue, maxDayLoss, maxOrders, maxOrdersPerS }) =>
-    ({ scope, name, maxGrossValue, maxNetValue, maxDayLoss, maxOrders: maxOrders ? Number(maxOrders) : null, maxOrdersPerS: maxOrdersPerS ? Number(maxOrdersPerS) : null }),
+  body: (values) => ({
+    scope: values.scope,
+    name: values.name,
+    ...Object.fromEntries(LIMIT_FIELDS.map((field) => [field.name, limitValue(field, values[field.name])])),
+  }),
 };
 
 /**

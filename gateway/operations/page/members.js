@@ -1,6 +1,7 @@
 /** Accounts and sessions: their lists, and the view of one of them. */
 
 import { html, useEffect, useState } from "../../web/page/vendor/preact-htm.js";
+import { LIMIT_TABLE } from "../../web/page/limits.js";
 import { countText, countedText, direction, dueText, moneyText, priceText } from "../../web/page/numbers.js";
 import { Table } from "../../web/page/table.js";
 import { namedTime } from "../../web/page/times.js";
@@ -12,7 +13,7 @@ import { OpenOrders, Trades } from "./records.js";
 
 const ACCOUNTS_PER_PAGE = 100; // oms/queries/accounts.py has the same
 const POLLED_ACCOUNTS_MAX = 20_000; // a search visits every account, so it is not repeated among more
-const IN_MONEY = /value|loss/;
+const UNITS = Object.fromEntries(LIMIT_TABLE.map(({ name, unit }) => [name, unit]));
 
 /** @typedef {import("./parts.js").ViewProps} ViewProps */
 
@@ -168,7 +169,7 @@ function Limits({ path }) {
   const { limits = {}, used, set_by: setBy } = answer.value ?? {};
   /** @param {[string, number]} entry */
   const cells = ([name, most]) => {
-    const text = (/** @type {number} */ value) => (name.endsWith("bps") ? `${value / 100} %` : IN_MONEY.test(name) ? moneyText(value) : countText(value));
+    const text = (/** @type {number} */ value) => (UNITS[name] === "bps" ? `${value / 100} %` : UNITS[name] === "money" ? moneyText(value) : countText(value));
     const use = used[name.replace(/^max_/, "")];
     return [words(name.replace(/_bps$/, "")), Object.keys(setBy).filter((setter) => setBy[setter][name] === most).join(", "), use == null ? "–" : text(use), text(most)];
   };

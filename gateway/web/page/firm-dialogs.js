@@ -2,6 +2,7 @@
 
 import { html, useState } from "./vendor/preact-htm.js";
 import { Dialog } from "./dialog.js";
+import { LIMIT_TABLE } from "./limits.js";
 import { notify } from "./notices.js";
 import { countText, countedText, moneyText, priceText, toUnits } from "./numbers.js";
 import { Refusal, messageOf, request, requestOnce } from "./requests.js";
@@ -9,19 +10,12 @@ import { typedAmount, typedCount } from "./typed-numbers.js";
 
 /** @typedef {{scope: string, name: string, symbol?: string | null}} Party */
 
+/** The limits that a firm can have too come first, so they have the same places in both forms. */
+const IN_FORM_ORDER = [...LIMIT_TABLE].sort((a, b) => Number(b.leadsForm) - Number(a.leadsForm) || Number(b.isOfFirms) - Number(a.isOfFirms));
+
 /** @type {Record<string, {label: string, isMoney?: boolean, isOfFirms?: boolean}>} */
 export const LIMITS = {
-  maxDayLoss: { label: "Daily loss", isMoney: true, isOfFirms: true },
-  maxGrossValue: { label: "Bought, sold and open", isMoney: true, isOfFirms: true },
-  maxNetValue: { label: "Net bought or sold", isMoney: true, isOfFirms: true },
-  maxOrders: { label: "Orders per day", isOfFirms: true },
-  maxLong: { label: "Shares held" },
-  maxShort: { label: "Shares sold short" },
-  maxOrdersPerS: { label: "Orders per second" },
-  maxRepeats: { label: "Identical orders in a row" },
-  maxVolumeBps: { label: "Daily volume, in bps" },
-  maxConcentrationBps: { label: "One instrument, in bps" },
-  maxSectorBps: { label: "One sector, in bps" },
+  ...Object.fromEntries(IN_FORM_ORDER.map(({ key, label, unit, isOfFirms }) => [key, { label, isMoney: unit === "money", isOfFirms }])),
   breachAction: { label: "At the limit on loss or net", isOfFirms: true },
 };
 const ACTIONS = [["none", "nothing more"], ["warn", "warn"], ["block", "only reduce"], ["kill", "halt"]];

@@ -5,10 +5,17 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from typing import Annotated, Any, Final, Literal
 
-from msgspec import UNSET, Meta, Struct, UnsetType
+from msgspec import UNSET, Meta, Struct, UnsetType, defstruct
 
 from replicated_exchange.gateway.http.errors import ApiError, Code
-from replicated_exchange.oms.accounts.limits import IN_MONEY, BreachAction, Limits, limit_text
+from replicated_exchange.oms.accounts.limits import (
+    IN_MONEY,
+    LIMIT_TABLE,
+    BreachAction,
+    Limits,
+    Unit,
+    limit_text,
+)
 from replicated_exchange.oms.accounts.margin_calls import CallReason
 from replicated_exchange.oms.local_time import time_text
 from replicated_exchange.oms.price import HIGHEST_AMOUNT, money_text, parse_amount
@@ -29,37 +36,46 @@ _Count = Annotated[int, Meta(ge=0, le=10**15)]
 _StatusName = Literal["active", "reducing", "suspended", "halted"]
 
 
-def _key_of(limit: str) -> str:
-    first, *others = limit.split("_")
-    return first + "".join(map(str.title, others))
+_KEYS: Final = {limit.name: limit.json_name for limit in LIMIT_TABLE}
+"""The name of each field of Limits in JSON."""
+_KEYS["breach_action"] = "breachAction"
 
 
-_KEYS: Final = {limit: _key_of(limit) for limit in Limits._fields}
-"""The name of each limit in JSON."""
+def _limit_fields(*, of_firms: bool) -> list[tuple[str, Any, None]]:
+    """Name, type and default of the limits that firms can have, or of all others."""
+    return [
+        (limit.json_name, (_Amount if limit.unit is Unit.MONEY else _Count) | None, None)
+        for limit in LIMIT_TABLE
+        if limit.is_of_firms == of_firms
+    ]
 
 
-class FirmLimitsChange(Struct, forbid_unknown_fields=True, kw_only=True):
-    """The limits that the firm sets. A missing one stays as it is, and "0" or 0 removes it."""
-
-    maxGrossValue: _Amount | None = None
-    maxNetValue: _Amount | None = None
-    maxDayLoss: _Amount | None = None
-    maxOrders: _Count | None = None
-    breachAction: Literal["none", "warn", "block", "kill"] | None = None
-    reason: _Reason = ""
-
-
-class AccountLimitsChange(FirmLimitsChange, kw_only=True):
-    """The limits that the firm sets for an account. A missing one stays as it is, and "0" or 0
-    removes it."""
-
-    maxLong: _Count | None = None
-    maxShort: _Count | None = None
-    maxOrdersPerS: _Count | None = None
-    maxRepeats: _Count | None = None
-    maxVolumeBps: _Count | None = None
-    maxConcentrationBps: _Count | None = None
-    maxSectorBps: _Count | None = None
+_ACTION_AND_REASON: Final[list[tuple[str, Any, str | None]]] = [
+    ("breachAction", Literal["none", "warn", "block", "kill"] | None, None),
+    ("reason", _Reason, ""),
+]
+FirmLimitsChange: Final = defstruct(
+    "FirmLimitsChange",
+    [*_limit_fields(of_firms=True), *_ACTION_AND_REASON],
+    module=__name__,
+    namespace={
+        "__doc__": "The limits that the firm sets. A missing one stays as it is, and "
+        '"0" or 0 removes it.'
+    },
+    forbid_unknown_fields=True,
+    kw_only=True,
+)
+AccountLimitsChange: Final = defstruct(
+    "AccountLimitsChange",
+    _limit_fields(of_firms=False),
+    bases=(FirmLimitsChange,),
+    module=__name__,
+    namespace={
+        "__doc__": "The limits that the firm sets for an account. A missing one stays as it is, "
+        'and "0" or 0\nremoves it.'
+    },
+    kw_only=True,
+)
 
 
 class KillSwitch(Struct, forbid_unknown_fields=True):
@@ -189,9 +205,10 @@ class FirmActionList(Struct):
     actions: list[FirmAction]
 
 
-def limit_values(change: FirmLimitsChange) -> tuple[int | None, ...]:
-    """The values of a ChangeFirmLimits. Raises ApiError."""
-    values = tuple(_units(limit, getattr(change, key, None)) for limit, key in _KEYS.items())
+def limit_values(change: Struct) -> tuple[int | None, ...]:
+    """The values of a ChangeFirmLimits, from a FirmLimitsChange or an AccountLimitsChange. Raises
+    ApiError."""
+    values = tuple(_units(limit, getattr(change, _KEYS[limit], None)) for limit in Limits._fields)
     if all(value is None for value in values):
         raise ApiError(
             Code.INVALID_FIELD,

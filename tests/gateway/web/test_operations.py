@@ -23,7 +23,7 @@ KILL = {"scope": "firm", "name": "FIRM1", "status": "halted", "reason": "runaway
 
 
 async def test_the_page_and_the_modules_that_it_shares_come_from_here(lab: OperationsLab) -> None:
-    for path in ("/", "/main.js", "/operations.css", "/web/page/store.js"):
+    for path in ("/", "/main.js", "/operations.css", "/web/page/store.js", "/web/page/limits.js"):
         found = await lab.ask("", "GET", path)
         assert found.status == 200, path
         assert "default-src 'self'" in found.headers["Content-Security-Policy"]

@@ -18,6 +18,8 @@ OPERATIONS = FOLDER.parents[1] / "operations" / "page"
 IMPORTED = re.compile(r"""(?:from|import)\s+"([^"]+)"|(?:href=|src=|register\()"/?([^"#]+)\"""")
 NOTICE = "https://www.tradingview.com/"
 """A link in the footer, which the licence of the charts asks for."""
+MADE = ("limits.js", "./limits.js")
+"""The module that the gateway makes, as index.html and the scripts name it."""
 SERVE = """
 import asyncio, sys
 from aiohttp import web
@@ -49,7 +51,7 @@ def test_all_that_the_page_loads_is_in_its_folder() -> None:
             continue  # standalone
         for groups in IMPORTED.findall(file.read_text()):
             name = groups[0] or groups[1]
-            if name == NOTICE:
+            if name == NOTICE or name in MADE:
                 continue
             wanted = (file.parent / name).resolve()
             assert wanted.is_relative_to(FOLDER), f"{file.name} loads {name}"
