@@ -17,6 +17,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from enum import IntEnum
 from typing import Any, ClassVar, NamedTuple, Self, TypeAlias
 
+from replicated_exchange.cluster.monitoring.facts import ServiceFacts
 from replicated_exchange.native.events import PackedEvents
 
 Command: TypeAlias = tuple[Any, ...]
@@ -250,7 +251,7 @@ class Service(ABC):
         """Return (name, help, type, value) of the service's own metrics."""
         return ()
 
-    def status(self) -> Mapping[str, Any]:
+    def status(self) -> ServiceFacts:
         """Return a few plain values for the status of the node."""
         return {}
 

@@ -11,7 +11,12 @@ from typing import Any, Final, Protocol
 from replicated_exchange.cluster.consensus.member import Consensus
 from replicated_exchange.cluster.leader.leadership import Leadership
 from replicated_exchange.cluster.machine import system
-from replicated_exchange.cluster.members.membership import NOT_LEADING, Membership, change_command
+from replicated_exchange.cluster.members.membership import (
+    NOT_LEADING,
+    Membership,
+    NodesAnswer,
+    change_command,
+)
 from replicated_exchange.cluster.replication.member_view import MemberView
 from replicated_exchange.cluster.replication.node_plans import (
     added_member,
@@ -80,7 +85,7 @@ class MemberChanges:
 
     # --- operators ---
 
-    def describe(self) -> dict[str, Any]:
+    def describe(self) -> NodesAnswer:
         """Answer the query ("nodes",). Raises ValueError unless this node leads."""
         core = self._leader()
         current, recorded = core.members.current, core.replica.membership
@@ -88,7 +93,7 @@ class MemberChanges:
             "cluster_id": core.cluster_id,
             "leader": core.node_id,
             "membership": current.row(),
-            "recorded": recorded and recorded.row(),
+            "recorded": None if recorded is None else recorded.row(),
             "faults": list(self.all_faults().items()),
             "waits_for": self._waits_for(current),
         }

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Sequence
 from enum import Enum, StrEnum
-from typing import Any, Final, NamedTuple
+from typing import Any, Final, NamedTuple, TypedDict
 
 import msgspec
 
@@ -222,3 +222,16 @@ def change_text(summary: Command) -> str:
     facts = {"voters": listed(voters), "observers": listed(observers), "site": site, "rules": rules}
     named = (f"{key} {value}" for key, value in facts.items() if value)
     return "; ".join([*(f"sites: {each}" for each in safety), f"nodes: epoch {epoch}", *named])
+
+
+class NodesAnswer(TypedDict):
+    """The leader's answer to the query "nodes". The rows are those of Membership.row."""
+
+    cluster_id: str
+    leader: int
+    membership: tuple[Any, ...]
+    recorded: tuple[Any, ...] | None
+    """The membership in the log, if it has one."""
+    faults: Sequence[tuple[int, str]]
+    waits_for: str | None
+    """The obstacle to the next step of a change."""

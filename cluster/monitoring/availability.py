@@ -25,6 +25,7 @@ from replicated_exchange.cluster.clocks.ticks import until_tick_s
 from replicated_exchange.cluster.consensus.member import Consensus
 from replicated_exchange.cluster.leader.leadership import Leadership
 from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.monitoring.facts import AvailabilityFacts, CountedTime
 from replicated_exchange.cluster.replication.upgrades import Upgrades
 from replicated_exchange.cluster.runtime import Runtime, Timer
 from replicated_exchange.cluster.service import Service
@@ -102,19 +103,20 @@ class Availability:
         self._outage_end_s = self._stall_end_s = 0.0
         self._is_writing = self._has_warned = False
 
-    def status(self) -> dict[str, Any]:
+    def status(self) -> AvailabilityFacts:
         """`uncounted_s` is the trading time for which this node has heard of no leader."""
         if (tally := self._shown) is None:
             return {}
         now_ns = self._core.raft.clock.cluster_time_ns
-        heard_ns = (self._until_last_contact() or tally if tally is self._tally else tally).time_ns
+        contact = self._until_last_contact() if tally is self._tally else None
+        heard_ns = (contact or tally).time_ns
         is_fresh = now_ns - heard_ns < SILENT_S * 1e9
-        facts = {
+        counted: CountedTime = {
             "trading_s": tally.trading_ns / 1e9,
             "outage_s": {cause: ns / 1e9 for cause, ns in tally.outage_ns.items()},
             "uncounted_s": 0 if is_fresh else self._trading_ns(heard_ns, now_ns) / 1e9,
         }
-        return {"availability": facts}
+        return {"availability": counted}
 
     # --- on the leader ---
 

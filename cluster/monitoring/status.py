@@ -3,17 +3,18 @@
 A node matches nothing while it collects facts, and cold code takes three times as long as in a
 loop. So a request for a page costs only a Progress, and at most once a second a Condition.
 Derived values are computed where they are shown: in the HTTP process (cluster/node/pages.py), or in
-the node for a query on the client port.
+the node for a query on the client port. facts.py declares the keys.
 """
 
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from typing import Any, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from replicated_exchange.cluster.interface import NodeRole
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.machine.timings import Pauses, Timings
+from replicated_exchange.cluster.monitoring.facts import ConditionFacts, NodeStatus
 
 CLOSE_ENTRIES: Final = 100
 """A node that lags by at most this many entries counts as level: under load some are always in
@@ -44,7 +45,7 @@ class Condition(NamedTuple):
     """The slowly changing facts of a node, as plain values and tuples. They may be sent to another
     process of the same machine, which has the same steady clock."""
 
-    status: dict[str, Any]
+    status: ConditionFacts
     """The fields of the status that are neither in Progress nor derived."""
     started_s: float
     """By system.monotonic."""
@@ -76,14 +77,23 @@ def not_ready(progress: Progress) -> str | None:
 
 def status_of(
     progress: Progress, condition: Condition, stages: Mapping[str, Timings], pauses: Pauses
-) -> dict[str, Any]:
+) -> NodeStatus:
     """The status, as people and tools read it. `stages` and `pauses` have the counts of the
     condition."""
-    facts = progress._asdict()
-    del facts["behind_leader"]
     refusals = [f"node {peer} is not connected: {why}" for peer, why in condition.refusals]
     return {
-        **facts,
+        "role": progress.role,
+        "ready": progress.ready,
+        "may_vote": progress.may_vote,
+        "term": progress.term,
+        "leader_id": progress.leader_id,
+        "commit_index": progress.commit_index,
+        "applied_index": progress.applied_index,
+        "last_log_index": progress.last_log_index,
+        "durable_index": progress.durable_index,
+        "event_seq": progress.event_seq,
+        "applied_commands": progress.applied_commands,
+        "peers_connected": progress.peers_connected,
         **condition.status,
         "peer_lag_entries": {str(peer): lag for peer, lag in condition.lags},
         "peers_refused": {str(peer): why for peer, why in condition.refusals},

@@ -11,7 +11,7 @@ import os
 from collections.abc import Callable, Collection, Mapping
 from contextlib import suppress
 from pathlib import Path
-from typing import Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from replicated_exchange.cluster.codec import CodecError, pack
 from replicated_exchange.cluster.machine import system
@@ -25,6 +25,9 @@ from replicated_exchange.cluster.members.membership import (
 )
 from replicated_exchange.cluster.server.small_files import write_file
 from replicated_exchange.cluster.settings import Address
+
+if TYPE_CHECKING:
+    from replicated_exchange.cluster.monitoring.facts import NodeStatus
 
 FILE_NAME: Final = "nodes.json"
 _VERSION: Final = 1
@@ -131,7 +134,7 @@ class NodeDirectory(dict[int, Address]):
         self.membership = membership
         self.listeners: list[Callable[[], None]] = []
         """Called after each change."""
-        self.check_status: Callable[[dict[str, Any]], None] = lambda status: None
+        self.check_status: Callable[[NodeStatus], None] = lambda status: None
         """An operator's tool calls it with the status of each node that it may use."""
         self._configured = tuple(configured)
         self._cluster_id = cluster_id

@@ -7,13 +7,15 @@ _total. The others are those that dashboards of earlier releases ask for.
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
-from typing import Any, Final
+from typing import Any, Final, Literal, TypeVar
 
 from replicated_exchange.cluster.machine.timings import Histogram
+from replicated_exchange.cluster.monitoring.facts import Backlog, NodeStatus
 from replicated_exchange.cluster.tools.topology import topology
 
 CONTENT_TYPE: Final = "text/plain; version=0.0.4; charset=utf-8"
 _PREFIX: Final = "exchange_node_"
+_Value = TypeVar("_Value")
 
 _GAUGES: Final = {
     # fact of the status: (name, help)
@@ -94,17 +96,17 @@ _OF_HOLDS: Final = {
     "silent_s": ("hold_silence_seconds", "Time since a reader's last report"),
     "warning": ("hold_warning", "1 while a reader is silent or far behind, or has lost events"),
 }
-_OF_OBSERVER: Final = {
+_OF_OBSERVER: Final[dict[Literal["connected", "lag_entries", "lag_s"], tuple[str, str]]] = {
     "connected": ("observer_connected", "1 while an observer is connected to this voter"),
     "lag_entries": ("observer_lag_entries", "Committed entries that an observer's disk lacks"),
     "lag_s": ("observer_lag_seconds", "Age of the oldest entry that an observer lacks"),
 }
-_OF_SITE: Final = {
+_OF_SITE: Final[dict[Literal["is_active", "connected", "lag_s"], tuple[str, str]]] = {
     "is_active": ("site_active", "1 for the site that takes orders, according to this node"),
     "connected": ("site_connected_nodes", "Nodes of a waiting site that reach this voter"),
     "lag_s": ("site_lag_seconds", "Age of the oldest committed entry that a waiting site lacks"),
 }
-_OF_WITNESS: Final = {
+_OF_WITNESS: Final[dict[Literal["reachable", "silent_s"], tuple[str, str]]] = {
     "reachable": ("witness_reachable", "1 while the witness answers this node"),
     "silent_s": ("witness_silence_seconds", "Time since the witness last answered"),
 }
@@ -129,7 +131,7 @@ _OLDER_NAMES: Final = {
 }
 
 
-def metrics_page(status: Mapping[str, Any], histograms: Mapping[str, Histogram]) -> bytes:
+def metrics_page(status: NodeStatus, histograms: Mapping[str, Histogram]) -> bytes:
     """Return a node's metrics, from its status and the histograms named in _HISTOGRAMS."""
     lines = []
     for name, text, kind, samples in _families(status, histograms):
@@ -140,11 +142,12 @@ def metrics_page(status: Mapping[str, Any], histograms: Mapping[str, Histogram])
 
 
 def _families(
-    status: Mapping[str, Any], histograms: Mapping[str, Histogram]
+    status: NodeStatus, histograms: Mapping[str, Histogram]
 ) -> Iterator[tuple[str, str, str, Mapping[str, float]]]:
     """Name, help and type of each metric, and its values by the text that follows the name."""
-    is_leader, clock_error_s = status["role"] == "leader", status["clock_error_ms"] / 1000
-    facts = {**status, "is_leader": is_leader, "clock_error_s": clock_error_s}
+    facts: dict[str, Any] = {**status}  # the tables above choose from it by name
+    facts["is_leader"] = status["role"] == "leader"
+    facts["clock_error_s"] = status["clock_error_ms"] / 1000
     facts["has_leader"] = status["leader_id"] is not None
     facts["is_observer"] = status["role"] == "observer"
     facts["voter_count"] = len(status["voters"])
@@ -156,13 +159,11 @@ def _families(
         for fact, (name, text) in table.items():
             yield name, text, kind, {"": facts[fact]}
     if archive := status.get("archive"):
-        archive = archive | {"warning": archive["warning"] is not None}
         for fact, (name, text) in _OF_ARCHIVE.items():
-            yield name, text, "gauge", {"": archive[fact]}
+            yield name, text, "gauge", {"": _gauges_of(archive)[fact]}
     if holds := status.get("holds"):
-        holds = {part: one | {"warning": bool(one["warning"])} for part, one in holds.items()}
         for fact, (name, text) in _OF_HOLDS.items():
-            by_part = {part: one[fact] for part, one in holds.items()}
+            by_part = {part: _gauges_of(one)[fact] for part, one in holds.items()}
             yield name, text, "gauge", _labeled("part", by_part)
     if counted := status.get("availability"):
         text = "Trading time that the leaders have counted"
@@ -186,7 +187,7 @@ def _families(
         samples = {f'_bucket{{le="{edge_s}"}}': n for edge_s, n in (*buckets, ("+Inf", count))}
         yield name, text, "histogram", {**samples, "_sum": total_s, "_count": count}
     for name, text in _OLDER_NAMES.items():
-        yield name, text, "gauge", {"": status[name]}
+        yield name, text, "gauge", {"": facts[name]}
     stages = {
         f'{{stage="{stage}",statistic="{statistic}"}}': value
         for stage, summary in status["stages_us"].items()
@@ -197,18 +198,28 @@ def _families(
     yield "pauses", "How often the event loop was late", "gauge", pauses
 
 
-def _of_observers(status: Mapping[str, Any]) -> Iterator[tuple[str, str, Mapping[str, Any]]]:
+def _gauges_of(backlog: Backlog) -> dict[str, float]:
+    return {
+        "event_seq": backlog["event_seq"],
+        "backlog_bytes": backlog["backlog_bytes"],
+        "silent_s": backlog["silent_s"],
+        "warning": backlog["warning"] is not None,
+    }
+
+
+def _of_observers(status: NodeStatus) -> Iterator[tuple[str, str, Mapping[str, float | None]]]:
     """Name, help and values of the gauges that exist only with observers or a second site."""
     if not status["observer_ids"]:
         return
     facts = topology([status], ())
-    for fact, (name, text) in _OF_OBSERVER.items():
-        values = {each["node_id"]: each[fact] for each in facts["observers"]}
-        yield name, text, _labeled("peer", values)
-    for fact, (name, text) in _OF_SITE.items():
-        yield name, text, _labeled("site", {each["name"]: each[fact] for each in facts["sites"]})
-    for fact, (name, text) in _OF_WITNESS.items():
-        yield name, text, {"": (facts["witness"] or {}).get(fact)}
+    for of_observer, (name, text) in _OF_OBSERVER.items():
+        by_peer = {each["node_id"]: each[of_observer] for each in facts["observers"]}
+        yield name, text, _labeled("peer", by_peer)
+    for of_site, (name, text) in _OF_SITE.items():
+        yield name, text, _labeled("site", {each["name"]: each[of_site] for each in facts["sites"]})
+    witness = facts["witness"]
+    for of_witness, (name, text) in _OF_WITNESS.items():
+        yield name, text, {"": witness.get(of_witness) if witness else None}
     yield (
         "lease_seconds",
         "Time for which this site may still take orders",
@@ -222,5 +233,5 @@ def _of_observers(status: Mapping[str, Any]) -> Iterator[tuple[str, str, Mapping
     )
 
 
-def _labeled(label: str, values: Mapping[Any, float]) -> dict[str, float]:
+def _labeled(label: str, values: Mapping[Any, _Value]) -> dict[str, _Value]:
     return {f'{{{label}="{key}"}}': value for key, value in values.items()}

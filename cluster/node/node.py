@@ -30,6 +30,15 @@ from replicated_exchange.cluster.members.access import (
 from replicated_exchange.cluster.monitoring import process_metrics
 from replicated_exchange.cluster.monitoring.availability import Objective
 from replicated_exchange.cluster.monitoring.elections import ELECTIONS_QUERY
+from replicated_exchange.cluster.monitoring.facts import (
+    ConditionFacts,
+    LogTail,
+    MemberFacts,
+    NodeStatus,
+    ObserverLag,
+    SiteFacts,
+    StartFacts,
+)
 from replicated_exchange.cluster.monitoring.status import Condition, Progress, status_of
 from replicated_exchange.cluster.network.directory import Learned, keep_in_background
 from replicated_exchange.cluster.network.transport import IGNORE_S_MAX, PeerNetwork
@@ -100,7 +109,7 @@ class Node:
         self._scheduled_commands = scheduled_commands
         self._queries = {**service.queries, **service.operator_queries, **(queries or {})}
         self._started_s = system.monotonic()
-        self._start_facts = {"load_s": 0.0, "replay_s": 0.0, "replayed_commands": 0}
+        self._start_facts: StartFacts = {"load_s": 0.0, "replay_s": 0.0, "replayed_commands": 0}
         self._has_replayed = False
         self._stopped: asyncio.Future[None]
 
@@ -384,7 +393,7 @@ class Node:
         """The service's state after the last applied entry. Read only."""
         return self.core.service.state
 
-    def status(self) -> dict[str, Any]:
+    def status(self) -> NodeStatus:
         """Facts for `exchange status` and /status."""
         return status_of(
             Progress(*self.progress()), self.condition(), self.core.timings, self.core.raft.pauses
@@ -417,7 +426,8 @@ class Node:
         mark, keeper, guard = core.hashes.latest, self._keeper, current_guard()
         jump_ns, wait_ns = (0, None) if guard is None else guard.report()
         unheld = unheld_loss(replica, system.time_ns())
-        status = {
+        site: SiteFacts = {} if core.site is None else core.site.status()
+        status: ConditionFacts = {
             "node_id": self.node_id,
             "journal_bytes": journal.bytes_on_disk,
             "first_log_index": journal.first_index,
@@ -437,12 +447,12 @@ class Node:
             "duplicate_commands": replica.duplicate_commands,
             "fenced_frames": replica.fenced_frames,
             "event_gaps": replica.gaps.rows(),
-            **({"unheld_loss": tuple(unheld)} if unheld else {}),
+            **({"unheld_loss": (unheld.kept, unheld.resumed)} if unheld else {}),
             "state_hash": None if mark is None else mark.state_hash,
             "state_hash_event_seq": None if mark is None else mark.event_seq,
             "state_hash_log_index": None if mark is None else mark.log_index,
             "cluster_id": core.membership.cluster_id,
-            **({} if core.site is None else core.site.status()),
+            **site,
             "durability": str(self.settings.durability),
             **core.upgrades.status(),
             **core.availability.status(),
@@ -548,7 +558,7 @@ def known_queries(service: type[Service]) -> list[str]:
     return [*_READS, *of_service, "mark", "change_nodes", *(name for (name,) in _REQUESTS)]
 
 
-def log_tail(core: NodeCore) -> dict[str, Any]:
+def log_tail(core: NodeCore) -> LogTail:
     """Return a node's place in Raft, and its last log entries without their content. The empty
     entry with which a leader starts its term has the size 0."""
     raft, journal, mark = core.raft, core.raft.journal, core.hashes.latest
@@ -571,30 +581,36 @@ def log_tail(core: NodeCore) -> dict[str, Any]:
     }
 
 
-def observer_facts(core: NodeCore) -> dict[str, Any]:
+def observer_facts(core: NodeCore) -> MemberFacts:
     """Return the epoch and its nodes; also `source_id` on an observer, and `observers` on a voter
-    whose cluster has any.
+    whose cluster has any."""
+    members = core.replica.membership or configured_membership(core.settings)
+    facts: MemberFacts = {
+        "epoch": members.epoch,
+        "voters": members.voter_ids,
+        "observer_ids": members.observer_ids,
+    }
+    if core.raft.observer is not None:
+        facts["source_id"] = core.raft.observer.source
+    elif members.observer_ids:
+        facts["observers"] = {str(node): _lag_of(core, node) for node in members.observer_ids}
+    return facts
 
-    `lag_entries` are committed here and were not on the observer's disk at its last report, and
-    `lag_s` is the age of the oldest of them. Both are None until the observer has reported, and
-    while it `has_other_entries`, which this node lacks and gets from no leader."""
-    raft, members = core.raft, core.replica.membership or configured_membership(core.settings)
-    facts = {"epoch": members.epoch, "voters": members.voter_ids}
-    facts["observer_ids"] = members.observer_ids
-    if raft.observer is not None:
-        return {**facts, "source_id": raft.observer.source}
-    feed, connected = raft.feed, raft.links.connected
-    observers = {}
-    for node_id in members.observer_ids:
-        report, lag_s = feed.reports.get(node_id), feed.lag_s(node_id, core.clock.log_time_ns)
-        has_more = report is not None and report.durable_index > raft.journal.last_index
-        follows = raft.leader_id not in (None, core.node_id)
-        differs = (has_more and not follows) or core.membership.has_other_history(node_id)
-        observers[str(node_id)] = {
-            "connected": node_id in connected,
-            "durable_index": None if report is None else report.durable_index,
-            "lag_entries": None if differs else feed.lag(node_id),
-            "lag_s": None if differs or lag_s is None else round(lag_s, 3),
-            **({"has_other_entries": True} if differs else {}),
-        }
-    return {**facts, "observers": observers} if observers else facts
+
+def _lag_of(core: NodeCore, observer_id: int) -> ObserverLag:
+    raft = core.raft
+    report = raft.feed.reports.get(observer_id)
+    lag_s = raft.feed.lag_s(observer_id, core.clock.log_time_ns)
+    has_more = report is not None and report.durable_index > raft.journal.last_index
+    # A follower may be behind the observer, and will get those entries from its leader.
+    follows = raft.leader_id not in (None, core.node_id)
+    differs = (has_more and not follows) or core.membership.has_other_history(observer_id)
+    lag: ObserverLag = {
+        "connected": observer_id in raft.links.connected,
+        "durable_index": None if report is None else report.durable_index,
+        "lag_entries": None if differs else raft.feed.lag(observer_id),
+        "lag_s": None if differs or lag_s is None else round(lag_s, 3),
+    }
+    if differs:
+        lag["has_other_entries"] = True
+    return lag

@@ -16,11 +16,12 @@ import signal
 import socket
 import sys
 from collections.abc import Sequence
-from typing import Any, Final, NoReturn
+from typing import Final, NoReturn
 
 from replicated_exchange.cluster.codec import unpack
 from replicated_exchange.cluster.machine import priority, system
 from replicated_exchange.cluster.machine.timings import Pauses, Timings, histograms
+from replicated_exchange.cluster.monitoring.facts import NodeStatus
 from replicated_exchange.cluster.monitoring.status import Condition, Progress, not_ready, status_of
 from replicated_exchange.cluster.node.http import (
     ANSWER_BYTES_MAX,
@@ -155,7 +156,7 @@ class Pages:
         page += self._node.condition.process_metrics if self._node.condition else b""
         return web.Response(body=page, headers={"Content-Type": CONTENT_TYPE})
 
-    async def _read_status(self) -> dict[str, Any]:
+    async def _read_status(self) -> NodeStatus:
         """Return the same status that the node gives on its client port."""
         progress = await self._node.progress()
         condition = self._node.condition

@@ -19,6 +19,7 @@ from replicated_exchange.cluster.codec import (
 )
 from replicated_exchange.cluster.members.identity import Introductions
 from replicated_exchange.cluster.members.membership import Membership, change_command
+from replicated_exchange.cluster.monitoring.facts import RulesFacts
 from replicated_exchange.cluster.replication.new_history import renumbering
 from replicated_exchange.cluster.replication.replica import Replica
 from replicated_exchange.cluster.service import Command, Loss, NewCommand
@@ -53,7 +54,7 @@ class Upgrades:
         oldest version of the range: no program that knows only older ones is admitted."""
         return max(self._replica.rules, self.oldest)
 
-    def status(self) -> dict[str, int]:
+    def status(self) -> RulesFacts:
         """Facts for the status of the node."""
         return {
             "active_rules": self.active,

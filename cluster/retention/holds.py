@@ -6,10 +6,11 @@ A node stores no position. After a start it deletes nothing until each holder ha
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import Any, Final
+from typing import Final
 
 from replicated_exchange.cluster.gaps import Gaps
 from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.monitoring.facts import HoldBacklog
 from replicated_exchange.cluster.retention.disk_space import DiskSpace
 from replicated_exchange.cluster.runtime import Runtime, Timer
 from replicated_exchange.cluster.storage.event_store import EventStore
@@ -76,7 +77,7 @@ class Holds:
     def warnings(self) -> list[str]:
         return [each.warning for each in self._readers if each.warning]
 
-    def status(self) -> dict[str, dict[str, Any]]:
+    def status(self) -> dict[str, HoldBacklog]:
         """Facts about each reader, for `exchange status` and the metrics."""
         now_s, files = self._runtime.time(), self._events.day_files
         return {

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
-from typing import Any, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.monitoring.facts import Backlog
 from replicated_exchange.cluster.retention.command_store import CommandStore
 from replicated_exchange.cluster.retention.disk_space import Reserve
 from replicated_exchange.cluster.retention.feed import Feed
@@ -120,7 +121,7 @@ class Keeper:
         of_others = sum(files.bytes_from(files.released_below or 0) for files in others)
         return self._older_bytes + of_events + of_others
 
-    def status(self) -> dict[str, Any]:
+    def status(self) -> Backlog:
         """Facts for `exchange status` and the metrics."""
         return {
             "event_seq": self.archived.event_seq,

@@ -36,6 +36,7 @@ from replicated_exchange.cluster.members.membership import (
     Promotion,
     change_command,
 )
+from replicated_exchange.cluster.monitoring.facts import SiteFacts
 from replicated_exchange.cluster.replication.clock import MESSAGES as CLOCK_MESSAGES
 from replicated_exchange.cluster.replication.new_history import is_restored, unrecorded_loss
 from replicated_exchange.cluster.runtime import Message, Runtime, Timer
@@ -821,10 +822,14 @@ class SiteMember:
             )
         return doubt.remedy_text(self.waiting_site) if self.is_doubted else ""
 
-    def status(self) -> dict[str, Any]:
-        facts: dict[str, Any] = {"site": self.site, "sites": self.sites}
-        facts |= {"active_site": self.active_site, "promotion_epoch": self._promotion_epoch}
-        facts |= self.safety.status()
+    def status(self) -> SiteFacts:
+        facts: SiteFacts = {
+            "site": self.site,
+            "sites": self.sites,
+            "active_site": self.active_site,
+            "promotion_epoch": self._promotion_epoch,
+            **self.safety.status(),
+        }
         if self.reading_site in self.sites:
             facts["reading_site"] = self.reading_site
         if self.safety.wanted.is_automatic and self._automatic.obstacle is not None:

@@ -19,6 +19,7 @@ from typing import Final, TypeAlias
 
 from replicated_exchange.cluster.machine.address import Address
 from replicated_exchange.cluster.members.membership import Safety
+from replicated_exchange.cluster.monitoring.facts import SafetySettings
 from replicated_exchange.cluster.sites.fence import FORMER_WITNESS, WITNESS
 
 SINCE_RULES: Final = 6
@@ -69,7 +70,7 @@ def depends_on_other_site(values: Values) -> bool:
     return former_witness(values) is not None and not values[-1].is_forced
 
 
-def facts_of(value: Safety) -> dict[str, str | int | None]:
+def facts_of(value: Safety) -> SafetySettings:
     """Return the settings for JSON."""
     witness = None if value.witness is None else str(value.witness)
     return {

@@ -7,7 +7,7 @@ node obeys its own file. safety.py has the rules of a change.
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
-from typing import Any, Final, NamedTuple, Protocol
+from typing import Final, NamedTuple, Protocol
 
 from replicated_exchange.cluster.codec import ClientFrame, encode_batch, pack_commands
 from replicated_exchange.cluster.core import NodeCore
@@ -20,6 +20,7 @@ from replicated_exchange.cluster.members.membership import (
     Safety,
     change_command,
 )
+from replicated_exchange.cluster.monitoring.facts import SafetyFacts, SiteSettings
 from replicated_exchange.cluster.replication.new_history import unrecorded_loss
 from replicated_exchange.cluster.service import Command
 from replicated_exchange.cluster.settings import WaitForDisk
@@ -303,8 +304,8 @@ class SafetyKeeper:
             for text in self._differences({self._core.node_id: self.configured}):
                 logger.warning("%s", text)
 
-    def status(self) -> dict[str, Any]:
-        shown = safety.facts_of(self.wanted) | {"in_log": self.is_logged}
+    def status(self) -> SafetyFacts:
+        shown: SiteSettings = {**safety.facts_of(self.wanted), "in_log": self.is_logged}
         return {"site_settings": shown, "files_that_differ": self.differences()}
 
     def warnings(self) -> list[str]:

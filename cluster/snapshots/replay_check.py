@@ -11,9 +11,10 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import KW_ONLY, dataclass
 from functools import partial
-from typing import Any, Final
+from typing import Final
 
 from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.monitoring.facts import ReplayCheckFacts
 from replicated_exchange.cluster.replication.hash_points import hash_beside_loop
 from replicated_exchange.cluster.replication.replica import StateMark
 from replicated_exchange.cluster.runtime import Runtime
@@ -90,7 +91,7 @@ class ReplayCheck:
         hash_beside_loop(self.runtime, replica.service, hashed)
         return index
 
-    def status(self) -> dict[str, Any]:
+    def status(self) -> ReplayCheckFacts:
         """Facts for `exchange status` and the metrics."""
         return {
             "replay_check_index": self.last_index,

@@ -15,7 +15,7 @@ from collections.abc import Callable, Iterable
 from contextlib import suppress
 from functools import partial
 from ssl import SSLContext
-from typing import Any, Final, TypeAlias
+from typing import TYPE_CHECKING, Any, Final, TypeAlias, TypedDict, TypeGuard, cast
 
 from replicated_exchange.cluster import codec
 from replicated_exchange.cluster.client import (
@@ -43,6 +43,9 @@ from replicated_exchange.cluster.server.tls import dial_options, reason
 from replicated_exchange.cluster.service import Command, Event
 from replicated_exchange.cluster.settings import Address
 
+if TYPE_CHECKING:
+    from replicated_exchange.cluster.monitoring.facts import NodeStatus, SnapshotFacts
+
 Addresses: TypeAlias = dict[int, Address]
 Tls: TypeAlias = SSLContext | None
 
@@ -59,6 +62,11 @@ _SOON_S: Final = 0.5
 _LATE_S: Final = 3.0
 _LAG_ALLOWED: Final = 1_000
 """Log entries that a node may lag and still answer for data that rarely changes."""
+
+
+class GrantFacts(TypedDict):
+    role: str
+    sessions: list[str]
 
 
 class CommonCause(ValueError):
@@ -98,16 +106,16 @@ async def query(
 
 async def status(
     address: Address, timeout_s: float = 2.0, *, node_id: int | None = None, tls: Tls = None
-) -> dict[str, Any]:
+) -> NodeStatus:
     """Facts of one node (see Node.status); arguments as of `query`."""
     request = ("status",)
     facts = await query(address, "node", request, timeout_s=timeout_s, node_id=node_id, tls=tls)
     if not _is_status(facts):
         raise Unreachable(f"node at {address}: its answer is not the status of a node")
-    return dict(facts)
+    return facts
 
 
-def _is_status(facts: Any) -> bool:
+def _is_status(facts: object) -> TypeGuard[NodeStatus]:
     return type(facts) is dict and facts.keys() >= {"node_id", "ready", "term", "applied_index"}
 
 
@@ -167,9 +175,16 @@ async def ask_each(
     return {node: answers[node] for node in wanted()}
 
 
+async def status_of_each(
+    addresses: Addresses, timeout_s: float, tls: Tls, *, only_voters: bool = False
+) -> dict[int, NodeStatus | BaseException]:
+    """`ask_each` for the status."""
+    return await ask_each(addresses, "status", timeout_s, tls, only_voters=only_voters)
+
+
 async def _statuses(
     addresses: Addresses, tls: Tls, timeouts_s: tuple[float, ...] = (_SOON_S, _LATE_S)
-) -> dict[int, dict[str, Any]]:
+) -> dict[int, NodeStatus]:
     """Return the status of the nodes that answer promptly. If none does, wait longer: the machine
     may be busy. Nodes of another exchange than the majority's are left out. Raises Unreachable,
     with each node's reason, if none answers.
@@ -190,11 +205,11 @@ async def _statuses(
     raise Unreachable(no_node_answers(answers.values()))
 
 
-def _takes_orders(answer: Any) -> bool:
+def _takes_orders(answer: object) -> bool:
     return _is_status(answer) and bool(answer["ready"])
 
 
-def _exchange_in(statuses: dict[int, dict[str, Any]], addresses: Addresses) -> str:
+def _exchange_in(statuses: dict[int, NodeStatus], addresses: Addresses) -> str:
     cluster_ids = (one.get("cluster_id", "") for one in statuses.values())
     return exchange_of_majority(cluster_ids, len(voters_among(addresses)))
 
@@ -215,7 +230,7 @@ async def find_leader(addresses: Addresses, tls: Tls, wait_s: float = 0.5) -> in
         await asyncio.tasks.sleep(0.005)
 
 
-def _follow_a_silent_node(statuses: dict[int, dict[str, Any]]) -> bool:
+def _follow_a_silent_node(statuses: dict[int, NodeStatus]) -> bool:
     if any(one["ready"] for one in statuses.values()):
         return False
     return any(one.get("leader_id") not in (None, *statuses) for one in statuses.values())
@@ -251,7 +266,7 @@ async def ask_follower(
     return await _ask_node(addresses, last, (question, *values), tls)
 
 
-def _unsuitability(status: dict[str, Any]) -> tuple[bool, bool]:
+def _unsuitability(status: NodeStatus) -> tuple[bool, bool]:
     """Sort followers before the leader, and nodes without a leader last: they may be stale."""
     return status.get("leader_id") is None, status["ready"]
 
@@ -263,7 +278,7 @@ async def unheld_loss(addresses: Addresses, *, tls: Tls = None) -> Gap | None:
     return Gap(*best["unheld_loss"]) if "unheld_loss" in best else None
 
 
-async def grants(addresses: Addresses, *, tls: Tls = None) -> dict[str, dict[str, Any]]:
+async def grants(addresses: Addresses, *, tls: Tls = None) -> dict[str, GrantFacts]:
     """Role and sessions of each name that has a role, or had one (cluster/members/access.py)."""
     found = await ask_leader(addresses, "grants", tls=tls)
     return {name: {"role": role, "sessions": list(sessions)} for name, role, sessions in found}
@@ -388,7 +403,7 @@ async def transfer(
     raise NoQuorum(f"node {old} is still the leader after {_TRANSFER_S} s")
 
 
-async def take_snapshot(address: Address, node_id: int, *, tls: Tls = None) -> dict[str, Any]:
+async def take_snapshot(address: Address, node_id: int, *, tls: Tls = None) -> SnapshotFacts:
     """Make a node take a snapshot, unless it has one at this log index, and wait until it is
     durable. Returns the fields of its status that start with `snapshot`. Raises CommonCause, and
     ValueError with the node's reason if it refuses or fails."""
@@ -402,7 +417,9 @@ async def take_snapshot(address: Address, node_id: int, *, tls: Tls = None) -> d
             if facts["snapshots_failed"] > before["snapshots_failed"]:
                 raise ValueError(facts["snapshot_problem"])
             if is_there or facts["snapshots_taken"] > before["snapshots_taken"]:
-                return {name: facts[name] for name in facts if name.startswith("snapshot_")}
+                # The release of the node decides which of these keys there are.
+                taken = {name: one for name, one in facts.items() if name.startswith("snapshot_")}
+                return cast("SnapshotFacts", taken)
             await asyncio.tasks.sleep(0.05)
     except Unreachable as error:
         raise CommonCause(f"it stopped while taking a snapshot; see its log ({error})") from error
@@ -465,12 +482,9 @@ async def _silent_observers(addresses: Addresses, tls: Tls) -> set[int]:
     that is only busy keeps its connection."""
     if len(voters_among(addresses)) == len(addresses):
         return set()
-    leader: dict[str, Any] = next(
-        filter(_takes_orders, (await _statuses(addresses, tls)).values()), {}
-    )
-    cut_off = [
-        int(node) for node, one in leader.get("observers", {}).items() if not one["connected"]
-    ]
+    leader = next(filter(_takes_orders, (await _statuses(addresses, tls)).values()), None)
+    observers = {} if leader is None else leader.get("observers", {})
+    cut_off = [int(node) for node, one in observers.items() if not one["connected"]]
     asked = {node: address for node, address in addresses.items() if node in cut_off}
     answers = await ask_each(asked, "ping", _SOON_S, tls)
     return {node for node, answer in answers.items() if isinstance(answer, Unreachable)}

@@ -6,9 +6,12 @@ A consumer that is slow or stuck does not see the end of the log, so its own `be
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from replicated_exchange.cluster.gaps import Gaps
+
+if TYPE_CHECKING:
+    from replicated_exchange.cluster.monitoring.facts import NodeStatus
 
 OF_PARTITION: Final = "notifications-partition-"
 """With a number, the name of the consumer that reads the log of another partition."""
@@ -21,5 +24,5 @@ def position_of(name: str, part: Mapping[str, Any]) -> int | None:
     return part.get("drafted_event_seq" if name == "archive" else "event_seq")
 
 
-def events_after(position: int, node: Mapping[str, Any]) -> int:
+def events_after(position: int, node: NodeStatus) -> int:
     return Gaps(node.get("event_gaps", ())).count(position, node["event_seq"])

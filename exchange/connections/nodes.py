@@ -17,6 +17,7 @@ from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.config.process_table import Process
 
 if TYPE_CHECKING:
+    from replicated_exchange.cluster.monitoring.facts import NodeStatus
     from replicated_exchange.cluster.reader import EventReader
     from replicated_exchange.oms.queries.query import Query
 
@@ -125,6 +126,6 @@ class Nodes:
         ask = admin.ask_leader if of_leader else admin.ask_follower
         return await query.ask(partial(self.call, ask), *values)
 
-    async def status(self, node_id: int, timeout_s: float = 2.0) -> dict[str, Any]:
+    async def status(self, node_id: int, timeout_s: float = 2.0) -> NodeStatus:
         """The facts of one node. Raises Unreachable."""
         return await admin.status(self.addresses[node_id], timeout_s, node_id=node_id, tls=self.tls)

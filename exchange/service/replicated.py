@@ -57,6 +57,7 @@ from replicated_exchange.oms.queries.bands import band_warnings
 from replicated_exchange.oms.queries.clearing import fail_warnings, payout_warnings
 from replicated_exchange.oms.queries.lost_history import loss_facts, loss_warnings
 from replicated_exchange.oms.queries.margin import call_metrics, call_warnings
+from replicated_exchange.oms.queries.node_facts import ExchangeFacts
 from replicated_exchange.oms.queries.signup import signup_metrics
 from replicated_exchange.oms.queries.table import OPERATOR_QUERIES, QUERIES
 from replicated_exchange.oms.state.exchange_state import ExchangeState
@@ -255,19 +256,22 @@ class ExchangeService(Service):
             self._far_marks_at, self._known_far_marks = moment, far_marks(self.state)
         return self._known_far_marks
 
-    def status(self) -> Mapping[str, Any]:
-        """The zone is "" on an exchange that has none yet, and None before the first entry."""
-        dates, far = self.state.dates, self._far_marks()
-        debtors = gain_holds.debtors_behind_holds(self.state)[:_DEBTORS_NAMED]
-        return {
-            "time_zone": dates.zone if self.state.is_loaded else None,
-            "trade_date": dates.date,
-            "call_warnings": call_warnings(self.state, system.time_ns()),
+    def status(self) -> ExchangeFacts:
+        state = self.state
+        far = self._far_marks()
+        facts: ExchangeFacts = {
+            "time_zone": state.dates.zone if state.is_loaded else None,
+            "trade_date": state.dates.date,
+            "call_warnings": call_warnings(state, system.time_ns()),
             "far_marks": {"total": len(far), "symbols": far[:_FAR_MARKS_NAMED]},
-            **({"lost_history": loss_facts(self.state)} if self.state.lost_history.waits else {}),
-            **({"gains_wait_for": debtors} if debtors else {}),
-            **({"partition": partition_facts(self.state)} if self.state.partitions.peers else {}),
         }
+        if state.lost_history.waits:
+            facts["lost_history"] = loss_facts(state)
+        if debtors := gain_holds.debtors_behind_holds(state)[:_DEBTORS_NAMED]:
+            facts["gains_wait_for"] = debtors
+        if state.partitions.peers:
+            facts["partition"] = partition_facts(state)
+        return facts
 
     def follow_rules(self, version: int) -> None:
         gain_holds.follow_rules(self.state, RULES[version])
