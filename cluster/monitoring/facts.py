@@ -125,11 +125,6 @@ class SiteSettings(SafetySettings):
     in_log: bool
 
 
-class SafetyFacts(TypedDict, total=False):
-    site_settings: SiteSettings
-    files_that_differ: Sequence[str]
-
-
 class WitnessFacts(TypedDict):
     reachable: bool
     site: str
@@ -141,13 +136,15 @@ class WitnessFacts(TypedDict):
     """The last event that the witness knows, while the node waits for a later log."""
 
 
-class SiteFacts(SafetyFacts, total=False):
+class SiteFacts(TypedDict, total=False):
     """Only a cluster with sites has these."""
 
     site: str
     sites: dict[str, list[int]]
     active_site: str
     promotion_epoch: int
+    site_settings: SiteSettings
+    files_that_differ: Sequence[str]
     reading_site: str
     promotion_obstacle: str
     """At the waiting site, with automatic promotion; "" if the site is ready."""
@@ -159,6 +156,23 @@ class SiteFacts(SafetyFacts, total=False):
 class ServiceFacts(TypedDict):
     """The keys that the replicated service adds. The cluster does not know them: for an exchange,
     oms/queries/node_facts.py reads them from a status."""
+
+
+class SignerFacts(TypedDict, total=False):
+    """Only a node that signs checkpoints of its events has these."""
+
+    signed_event_seq: int
+    hashed_event_seq: int
+    signer_warning: str
+
+
+class LossFacts(TypedDict, total=False):
+    unheld_loss: tuple[int, int]
+    """A Gap; see cluster/replication/confirmed_losses.py."""
+
+
+class ArchiveFacts(TypedDict, total=False):
+    archive: Backlog
 
 
 class StartFacts(TypedDict):
@@ -175,6 +189,9 @@ class ConditionFacts(
     MemberFacts,
     SiteFacts,
     ServiceFacts,
+    SignerFacts,
+    LossFacts,
+    ArchiveFacts,
     StartFacts,
 ):
     """The facts that change slowly."""
@@ -198,7 +215,6 @@ class ConditionFacts(
     duplicate_commands: int
     fenced_frames: int
     event_gaps: NotRequired[Sequence[tuple[int, int]]]
-    unheld_loss: NotRequired[tuple[int, int]]
     state_hash: str | None
     state_hash_event_seq: int | None
     state_hash_log_index: int | None
@@ -210,7 +226,6 @@ class ConditionFacts(
     disk_free_bytes: int
     disk_reserve_bytes: int
     disk_warning: str | None
-    archive: NotRequired[Backlog]
     holds: NotRequired[dict[str, HoldBacklog]]
     first_event_seq: NotRequired[int]
     short_disks: Sequence[int]

@@ -31,11 +31,14 @@ from replicated_exchange.cluster.monitoring import process_metrics
 from replicated_exchange.cluster.monitoring.availability import Objective
 from replicated_exchange.cluster.monitoring.elections import ELECTIONS_QUERY
 from replicated_exchange.cluster.monitoring.facts import (
+    ArchiveFacts,
     ConditionFacts,
     LogTail,
+    LossFacts,
     MemberFacts,
     NodeStatus,
     ObserverLag,
+    SignerFacts,
     SiteFacts,
     StartFacts,
 )
@@ -426,7 +429,11 @@ class Node:
         mark, keeper, guard = core.hashes.latest, self._keeper, current_guard()
         jump_ns, wait_ns = (0, None) if guard is None else guard.report()
         unheld = unheld_loss(replica, system.time_ns())
+        loss: LossFacts = {"unheld_loss": (unheld.kept, unheld.resumed)} if unheld else {}
+        archive: ArchiveFacts = {} if keeper is None else {"archive": keeper.status()}
+        archive_warning = None if keeper is None else keeper.warning
         site: SiteFacts = {} if core.site is None else core.site.status()
+        signer: SignerFacts = {}  # a subclass that signs adds them
         status: ConditionFacts = {
             "node_id": self.node_id,
             "journal_bytes": journal.bytes_on_disk,
@@ -447,7 +454,7 @@ class Node:
             "duplicate_commands": replica.duplicate_commands,
             "fenced_frames": replica.fenced_frames,
             "event_gaps": replica.gaps.rows(),
-            **({"unheld_loss": (unheld.kept, unheld.resumed)} if unheld else {}),
+            **loss,
             "state_hash": None if mark is None else mark.state_hash,
             "state_hash_event_seq": None if mark is None else mark.event_seq,
             "state_hash_log_index": None if mark is None else mark.log_index,
@@ -462,7 +469,7 @@ class Node:
             "disk_free_bytes": self._space.free_bytes,
             "disk_reserve_bytes": self._space.reserve.bytes,
             "disk_warning": self._space.warning,
-            **({} if keeper is None else {"archive": keeper.status()}),
+            **archive,
             "holds": self._holds.status(),
             "first_event_seq": self.events.first_event_seq,
             **observer_facts(core),
@@ -481,7 +488,7 @@ class Node:
             "waits_for": core.waits_for,
             "can_bootstrap": core.can_bootstrap,
             "warnings": [
-                *filter(None, [core.waits_for, self._space.refusal, keeper and keeper.warning]),
+                *filter(None, [core.waits_for, self._space.refusal, archive_warning]),
                 *([UNHELD] if unheld else ()),
                 *self._holds.warnings,
                 *clock.warnings,
@@ -490,6 +497,7 @@ class Node:
                 *core.service.warnings(system.time_ns()),
             ],
             **self._start_facts,
+            **signer,
         }
         return Condition(
             status=status,

@@ -828,7 +828,8 @@ class SiteMember:
             "sites": self.sites,
             "active_site": self.active_site,
             "promotion_epoch": self._promotion_epoch,
-            **self.safety.status(),
+            "site_settings": self.safety.shown_settings(),
+            "files_that_differ": self.safety.differences(),
         }
         if self.reading_site in self.sites:
             facts["reading_site"] = self.reading_site

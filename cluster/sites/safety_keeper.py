@@ -20,7 +20,7 @@ from replicated_exchange.cluster.members.membership import (
     Safety,
     change_command,
 )
-from replicated_exchange.cluster.monitoring.facts import SafetyFacts, SiteSettings
+from replicated_exchange.cluster.monitoring.facts import SiteSettings
 from replicated_exchange.cluster.replication.new_history import unrecorded_loss
 from replicated_exchange.cluster.service import Command
 from replicated_exchange.cluster.settings import WaitForDisk
@@ -304,9 +304,8 @@ class SafetyKeeper:
             for text in self._differences({self._core.node_id: self.configured}):
                 logger.warning("%s", text)
 
-    def status(self) -> SafetyFacts:
-        shown: SiteSettings = {**safety.facts_of(self.wanted), "in_log": self.is_logged}
-        return {"site_settings": shown, "files_that_differ": self.differences()}
+    def shown_settings(self) -> SiteSettings:
+        return {**safety.facts_of(self.wanted), "in_log": self.is_logged}
 
     def warnings(self) -> list[str]:
         found = self.differences()

@@ -8,8 +8,9 @@ from __future__ import annotations
 
 import asyncio
 from contextlib import suppress
-from typing import Any, Final
+from typing import Final
 
+from replicated_exchange.cluster.monitoring.facts import NodeStatus
 from replicated_exchange.cluster.network.resolver import Resolver
 from replicated_exchange.cluster.settings import Address
 from replicated_exchange.cluster.tools import admin
@@ -81,15 +82,17 @@ class RulesCheck:
         with suppress(OSError, ValueError):
             async with asyncio.timeout(_LATE_ANSWER_S):
                 status = await self._status(node, address)
-            if status.get("ready") and self._cluster_id in ("", status.get("cluster_id")):
+            if status is None or not status.get("ready"):
+                return None
+            if self._cluster_id in ("", status.get("cluster_id")):
                 check_against_node(self._config, status)
                 hear_leader(status)
                 return int(status.get("active_rules", 0))
         return None
 
-    async def _status(self, node: int, address: Address) -> dict[str, Any]:
+    async def _status(self, node: int, address: Address) -> NodeStatus | None:
         for host in await self._resolver.addresses(address.host):
             with suppress(admin.Unreachable):
                 found = Address(host, address.port)
                 return await admin.status(found, _LATE_ANSWER_S, node_id=node, tls=self._tls)
-        return {}
+        return None

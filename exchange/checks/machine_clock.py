@@ -14,7 +14,7 @@ import json
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
-from typing import Any, Final
+from typing import Final
 
 from replicated_exchange.cluster.clocks.guarded_clock import (
     GUARDS,
@@ -25,6 +25,7 @@ from replicated_exchange.cluster.clocks.guarded_clock import (
 from replicated_exchange.cluster.clocks.long_stops import DAY_NS, LongStops
 from replicated_exchange.cluster.clocks.ticks import until_tick_s
 from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.monitoring.facts import NodeStatus
 from replicated_exchange.cluster.server.failures import report_failure
 from replicated_exchange.cluster.server.small_files import write_file
 from replicated_exchange.cluster.tools import admin
@@ -71,7 +72,7 @@ def guard_command(config: Config) -> None:
         machine.time_ns = time_ns
 
 
-def hear_leader(status: dict[str, Any]) -> None:
+def hear_leader(status: NodeStatus) -> None:
     """Take the leader's view of the time from its status, unless its release reports none."""
     if (clock := current_guard()) is not None and "cluster_time_ns" in status:
         clock.hear(status["cluster_time_ns"], status["clock_jump_ns"], status["clock_wait_ns"])

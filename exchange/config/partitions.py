@@ -6,10 +6,10 @@ from __future__ import annotations
 import os
 import re
 from bisect import bisect_left
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from itertools import pairwise
-from typing import Annotated, Any, Final, TypeAlias
+from typing import TYPE_CHECKING, Annotated, Any, Final, TypeAlias
 
 from msgspec import Meta
 
@@ -22,6 +22,10 @@ from replicated_exchange.exchange.config.process_table import PROCESSES, UNICAST
 from replicated_exchange.exchange.config.sections import Addresses
 from replicated_exchange.marketdata.settings import LOOPBACK
 from replicated_exchange.oms.commands.partitions import HOME, PARTITIONS_MAX
+from replicated_exchange.oms.queries.node_facts import exchange_facts
+
+if TYPE_CHECKING:
+    from replicated_exchange.cluster.monitoring.facts import NodeStatus
 
 Ports: TypeAlias = tuple[tuple[str, Any], ...]
 """Keys of [addresses] with their values."""
@@ -167,10 +171,11 @@ def check_none_removed(config: Any, others: int) -> None:
         raise ConfigError("partitions", problem)
 
 
-def check_against_node(config: Any, status: Mapping[str, Any]) -> None:
+def check_against_node(config: Any, status: NodeStatus) -> None:
     """The same by the status of a node."""
     if config.cluster.id in ("", status.get("cluster_id")):
-        check_none_removed(config, len(status.get("partition", {}).get("peers", ())))
+        partition = exchange_facts(status).get("partition")
+        check_none_removed(config, len(partition["peers"]) if partition else 0)
 
 
 def check_against_folder(config: Any) -> None:

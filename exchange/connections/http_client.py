@@ -10,13 +10,16 @@ import asyncio
 import json
 import re
 import ssl
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import closing, suppress
 from pathlib import Path
-from typing import Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Any, Final, NamedTuple, cast
 from urllib.parse import quote
 
 from replicated_exchange.cluster.settings import Address
+
+if TYPE_CHECKING:
+    from replicated_exchange.cluster.monitoring.facts import NodeStatus
 
 CONNECT_ERRORS: Final = (OSError,)
 """TimeoutError is one of them."""
@@ -179,7 +182,7 @@ async def readiness(address: Address, timeout_s: float = 1.0, *, has_https: bool
 
 async def node_statuses(
     addresses: dict[int, Address], timeout_s: float = 1.0
-) -> dict[int, dict[str, Any]]:
+) -> dict[int, NodeStatus]:
     """/status of every node that answers, by node id."""
 
     async def status(address: Address) -> Any:
@@ -187,22 +190,22 @@ async def node_statuses(
             return await get_json(address, "/status", timeout_s)
 
     answers = zip(addresses, await asyncio.gather(*map(status, addresses.values())), strict=True)
-    return {node_id: found for node_id, found in answers if isinstance(found, dict)}
+    return {node: cast("NodeStatus", found) for node, found in answers if isinstance(found, dict)}
 
 
-def aliases_in(statuses: dict[int, dict[str, Any]]) -> dict[int, int]:
+def aliases_in(statuses: Mapping[int, NodeStatus]) -> dict[int, int]:
     """The nodes whose address is a second name for that of another node, each with that node."""
     ids = {node: each.get("node_id", node) for node, each in statuses.items()}
     return {node: other for node, other in ids.items() if node != other == ids.get(other)}
 
 
-def without_aliases(statuses: dict[int, dict[str, Any]]) -> dict[int, dict[str, Any]]:
+def without_aliases(statuses: Mapping[int, NodeStatus]) -> dict[int, NodeStatus]:
     """Each status once, under the number of the node that has given it."""
     aliases = aliases_in(statuses)
     return {node: each for node, each in statuses.items() if node not in aliases}
 
 
-def leader_of(statuses: dict[int, dict[str, Any]]) -> int | None:
+def leader_of(statuses: Mapping[int, NodeStatus]) -> int | None:
     """The node that reports itself leader in the highest term; None if there is none."""
     own = without_aliases(statuses)
     leaders = [(each["term"], node) for node, each in own.items() if each["role"] == "leader"]

@@ -8,6 +8,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
+from replicated_exchange.cluster.monitoring.facts import NodeStatus
 from replicated_exchange.cluster.tools import admin
 from replicated_exchange.exchange.config.process_table import POST_TRADE
 from replicated_exchange.exchange.config.settings import client_tls, node_addresses
@@ -98,11 +99,11 @@ async def count_commands(exchange: LocalExchange, node_id: int | None = None) ->
         leader = await exchange.leader()
         node_id = next(each for each in exchange.config.node_ids if each != leader)
     status = await node_status(exchange, node_id)
-    counts = (status.get(key, 0) for key in ("executed_commands", "python_commands"))
-    return CommandCounts(node_id, *counts)
+    executed = status.get("executed_commands", 0)
+    return CommandCounts(node_id, executed, status.get("python_commands", 0))
 
 
-async def node_status(exchange: LocalExchange, node_id: int) -> dict[str, Any]:
+async def node_status(exchange: LocalExchange, node_id: int) -> NodeStatus:
     """The present status of a node; that of its HTTP page is up to a second old. Raises
     LocalExchangeError."""
     address, tls = node_addresses(exchange.config)[node_id], client_tls(exchange.config)

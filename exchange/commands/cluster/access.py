@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from contextlib import contextmanager
-from typing import Any
 
 import click
 
@@ -73,7 +72,8 @@ def add(config: Config, name: str) -> None:
         raise Failed(f"{problem}: set it to true on all nodes, and restart them")
     with reraised(ValueError, click.UsageError):
         check_name(config, name)
-    role = on_nodes(config, admin.grants).get(name, {}).get("role", Role.OPERATOR)
+    granted = on_nodes(config, admin.grants).get(name)
+    role = Role.OPERATOR if granted is None else granted["role"]
     if role == Role.NOBODY:
         raise Failed(
             f"the role of {name} was revoked, and this would make the old certificate valid "
@@ -152,7 +152,7 @@ def revoke(config: Config, name: str) -> None:
     report(facts, f"{name} has no role now, and its connections are closed")
 
 
-def _check_operator_left(grants: dict[str, dict[str, Any]], name: str) -> None:
+def _check_operator_left(grants: dict[str, admin.GrantFacts], name: str) -> None:
     if [each for each, one in grants.items() if one["role"] == Role.OPERATOR] == [name]:
         raise Failed(
             f"{name} is the only operator, so no roles could be granted afterwards. Add another "
