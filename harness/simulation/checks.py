@@ -17,7 +17,7 @@ from replicated_exchange.harness.simulation.gateway import Gateway
 from replicated_exchange.harness.simulation.member import SimulatedNode, Watch
 from replicated_exchange.harness.simulation.reference_book import check_trades
 from replicated_exchange.harness.simulation.world import Violation, World
-from replicated_exchange.oms.events import EventKind
+from replicated_exchange.oms.events import OrderAccepted, OrderRejected
 from replicated_exchange.oms.events.table import decode
 from replicated_exchange.oms.state.snapshots.invariants import check_invariants
 
@@ -358,8 +358,8 @@ class Checks(Watch):
         answered: dict[str, int] = {}
         for batch in self.log:
             for event_seq, event in enumerate(batch.events, batch.first_event_seq):
-                if event[0] in (EventKind.ORDER_ACCEPTED, EventKind.ORDER_REJECTED):
-                    cl_ord_id = decode(event).cl_ord_id
+                if isinstance(answer := decode(event), OrderAccepted | OrderRejected):
+                    cl_ord_id = answer.cl_ord_id
                     if cl_ord_id in answered:
                         raise Violation(f"order {cl_ord_id} is in the log twice")
                     answered[cl_ord_id] = event_seq

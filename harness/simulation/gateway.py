@@ -13,12 +13,11 @@ from replicated_exchange.harness.simulation.member import SimulatedNode
 from replicated_exchange.harness.simulation.options import NOWHERE
 from replicated_exchange.harness.simulation.world import Life, Violation, World
 from replicated_exchange.oms.commands import CancelOrder, CommandKind, EnterOrder, OpenSession
-from replicated_exchange.oms.events import EventKind, OrderFields
+from replicated_exchange.oms.events import EventKind, OrderAccepted, OrderFields, OrderRejected
 from replicated_exchange.oms.events.table import decode
 
 _SYMBOLS = ("AAPL", "MSFT")
 _PENDING_MAX = 20
-_ANSWERS = (EventKind.ORDER_ACCEPTED, EventKind.ORDER_REJECTED)
 
 
 class Pipe(asyncio.Transport):
@@ -202,7 +201,7 @@ class Gateway:
             self._last_event_seq = event_seq
             if event.owner != self.session:
                 raise Violation(f"{self.session}: got an event of {event.owner}")
-            if event.kind in _ANSWERS:
+            if isinstance(event, OrderAccepted | OrderRejected):
                 self._answered(event, event_seq)
 
     def _answered(self, event: OrderFields, event_seq: int) -> None:

@@ -7,14 +7,12 @@ from collections.abc import Iterable
 
 from replicated_exchange.oms.events import (
     Event,
-    EventKind,
     OrderAccepted,
     OrderCanceled,
     OrderExecuted,
 )
 from replicated_exchange.oms.events.table import decode
 
-_ACCEPTED, _EXECUTED = EventKind.ORDER_ACCEPTED, EventKind.ORDER_EXECUTED
 _BUY = 1
 _FILL_OR_KILL = 4
 _RESTS = (0, 1)
@@ -97,17 +95,16 @@ def check_trades(events: Iterable[Event]) -> str | None:
     up."""
     books: dict[str, _Book] = {}
     for values in events:
-        kind = values[0]
-        if kind not in (_ACCEPTED, _EXECUTED, EventKind.ORDER_CANCELED):
-            continue
         event = decode(values)
+        if not isinstance(event, OrderAccepted | OrderExecuted | OrderCanceled):
+            continue
         book = books.setdefault(event.symbol, _Book())
         problem = None
-        if kind == _EXECUTED:
+        if isinstance(event, OrderExecuted):
             problem = book.execute(event)
         elif book.due:
             problem = f"{event} comes before {len(book.due)} executions that are due"
-        elif kind == _ACCEPTED:
+        elif isinstance(event, OrderAccepted):
             problem = book.check_rest()
             book.enter(_Order(event))
         else:

@@ -27,8 +27,16 @@ from replicated_exchange.harness.simulation.member import SimulatedNode, Watch
 from replicated_exchange.harness.simulation.network import Fabric
 from replicated_exchange.harness.simulation.options import FOLDERS
 from replicated_exchange.harness.simulation.world import EPOCH_NS, Life, Violation, World
-from replicated_exchange.oms.events import Event, EventKind, TradingState
+from replicated_exchange.oms.events import (
+    Event,
+    EventKind,
+    OrderExecuted,
+    OrderFields,
+    TradingAction,
+    TradingState,
+)
 from replicated_exchange.oms.events.table import decode
+from replicated_exchange.oms.wire import read
 
 CLUSTER_ID: Final = "simulated"
 LEASE_S: Final = 1
@@ -298,16 +306,21 @@ class SiteChecks(Watch):
         _check_calls(kept)
 
 
+def _name_in(answer: Event) -> str:
+    order = decode(answer)
+    return order.cl_ord_id if isinstance(order, OrderFields) else ""
+
+
 def _check_orders(
     kept: dict[int, Event], listed: dict[int, Event], gateways: list[SiteGateway]
 ) -> None:
-    names = [decode(event).cl_ord_id for event in kept.values() if event[0] in _ANSWERS]
+    names = [_name_in(event) for event in kept.values() if event[0] in _ANSWERS]
     if len(names) != len(set(names)):
         raise Violation("an order is in the log twice")
     for gateway in gateways:
         for cl_ord_id, event_seq in gateway.answers.items():
             event = kept.get(event_seq) or listed.get(event_seq)
-            if event is None or decode(event).cl_ord_id != cl_ord_id:
+            if event is None or _name_in(event) != cl_ord_id:
                 raise Violation(f"order {cl_ord_id} was acknowledged, and is not kept or listed")
 
 
@@ -319,10 +332,10 @@ def _check_calls(kept: dict[int, Event]) -> None:
         if event[0] == EventKind.EXCHANGE_RESTORED:
             must_wait = set(trading)
         elif event[0] == EventKind.TRADING_ACTION:
-            action = decode(event)
+            action = read(TradingAction, event)
             must_wait.discard(action.symbol)
             (trading.add if action.trading_state == TradingState.TRADING else trading.discard)(
                 action.symbol
             )
-        elif event[0] == EventKind.ORDER_EXECUTED and decode(event).symbol in must_wait:
-            raise Violation(f"{decode(event).symbol} trades after a loss, without an auction")
+        elif isinstance(fill := decode(event), OrderExecuted) and fill.symbol in must_wait:
+            raise Violation(f"{fill.symbol} trades after a loss, without an auction")

@@ -146,9 +146,8 @@ class Broker:
 
     def _follow_corrected_closes(self, events: Sequence[Any], ledger: Any) -> None:
         """A bust may bring back an earlier close, which a market must have paid as well."""
-        for symbol in {
-            each.symbol for each in map(decode, events) if isinstance(each, TradeBusted)
-        }:
+        busts = (each for each in map(decode, events) if isinstance(each, TradeBusted))
+        for symbol in {each.symbol for each in busts}:
             price = ledger.securities[symbol].close
             if price == self.close[symbol]:
                 continue

@@ -17,7 +17,12 @@ from replicated_exchange.bars.shape import RecentVolume, turning_points
 from replicated_exchange.market.messages import Quote
 from replicated_exchange.market.offline import OfflineMarket
 from replicated_exchange.matching.types import BUY, DAY, LIMIT, SELL, TimeInForce, opposite_side
-from replicated_exchange.oms.commands import CHANNEL_BITS, CommandKind
+from replicated_exchange.oms.commands import (
+    CHANNEL_BITS,
+    CommandKind,
+    EnterNumberedOrder,
+    ReduceNumberedOrder,
+)
 from replicated_exchange.oms.price import HIGHEST_PRICE
 from replicated_exchange.oms.state.reference_data import HIGHEST_QUANTITY
 from replicated_exchange.oms.state.trading_state import TRADING
@@ -29,8 +34,6 @@ ALL: Final = 2**62
 _SIGNS: Final = {BUY: -1, SELL: 1}
 """The direction in which the orders of a side lie from the price."""
 _IOC: Final = int(TimeInForce.IOC)
-_ENTER: Final = int(CommandKind.ENTER_NUMBERED_ORDER)
-_REDUCE: Final = int(CommandKind.REDUCE_NUMBERED_ORDER)
 _VALUE_MAX: Final = 10**14
 
 
@@ -215,7 +218,8 @@ class BarBook:
     def withdraw(self) -> None:
         while self._standing:
             side, number = self._standing.pop()
-            self._market.command((_REDUCE, OTHERS[side], self._channel, number, 0))
+            kind = CommandKind.REDUCE_NUMBERED_ORDER
+            self._market.command(ReduceNumberedOrder(kind, OTHERS[side], self._channel, number, 0))
 
     def _whole(self, side: int) -> list[tuple[int, int]]:
         levels = self.recent.depth(self.price).levels(self.price, _SIGNS[side], 1)
@@ -248,9 +252,24 @@ class BarBook:
 
     def _send(self, side: int, shares: int, price: int, time_in_force: int) -> None:
         self.set_last_price()
-        number, shares = self._new_number(), min(shares, HIGHEST_QUANTITY, _VALUE_MAX // price)
-        order = self.symbol, side, LIMIT, time_in_force, shares, price, 0, 0, "", b""
-        self._market.command((_ENTER, OTHERS[side], self._channel, number, *order))
+        number = self._new_number()
+        order = EnterNumberedOrder(
+            CommandKind.ENTER_NUMBERED_ORDER,
+            session=OTHERS[side],
+            channel=self._channel,
+            number=number,
+            symbol=self.symbol,
+            side=side,
+            order_type=LIMIT,
+            time_in_force=time_in_force,
+            quantity=min(shares, HIGHEST_QUANTITY, _VALUE_MAX // price),
+            price=price,
+            group_id=0,
+            refusal=0,
+            found="",
+            memo=b"",
+        )
+        self._market.command(order)
         if time_in_force == DAY:
             self._standing.append((side, number))
 

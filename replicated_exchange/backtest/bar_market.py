@@ -26,8 +26,14 @@ from replicated_exchange.market.messages import (
 )
 from replicated_exchange.matching.types import BUY, OrderType, TimeInForce
 from replicated_exchange.oms.commands import ClockTick, Command, CommandKind, EndDay
-from replicated_exchange.oms.events import CancelReason, Event, TradingState
-from replicated_exchange.oms.events.table import decode
+from replicated_exchange.oms.events import (
+    CancelReason,
+    Event,
+    OrderAccepted,
+    OrderCanceled,
+    OrderExecuted,
+    TradingState,
+)
 from replicated_exchange.oms.linked_orders import Link, LinkRole
 from replicated_exchange.oms.state.reference_data import HIGHEST_QUANTITY, Instrument
 from replicated_exchange.oms.state.trading_state import price_band
@@ -285,32 +291,45 @@ class BarMarket(BacktestMarket):
 
     # ---- events ----
 
-    def _accepted(self, event: Event) -> None:
-        if event[1] == ACCOUNT and not event[2].isdecimal():
-            it = decode(event)
-            facts = it.symbol, it.side, it.quantity, it.price, it.time_in_force, it.order_type
-            number = self._register(self.adopt(Enter(ACCOUNT, 0, *facts, None)))
+    def _accepted(self, event: OrderAccepted) -> None:
+        """The strategy's own orders have numbers as names. Any other is a liquidation."""
+        if event.owner == ACCOUNT and not event.cl_ord_id.isdecimal():
+            liquidation = Enter(
+                account=ACCOUNT,
+                order=0,
+                symbol=event.symbol,
+                side=event.side,
+                quantity=event.quantity,
+                price=event.price,
+                time_in_force=event.time_in_force,
+                order_type=event.order_type,
+                terms=None,
+            )
+            number = self._register(self.adopt(liquidation))
             self.liquidations.append(self.floor.now_ns)
-            event = (*event[:2], str(number), *event[3:])
+            event = event._replace(cl_ord_id=str(number))
         super()._accepted(event)
 
-    def _executed(self, event: Event) -> None:
-        if event[1] == ACCOUNT:
-            book, is_buy, (quantity, price) = self.books[event[5]], event[6] == BUY, event[16:18]
-            book.note_fill(is_buy, quantity, price)
-            self.spread_cost += (quantity if is_buy else -quantity) * (price - book.price)
-            known = self._by_order_id.get(event[3])
-            if known and known.request.ticket and event[11] == quantity:  # its first fill
+    def _executed(self, event: OrderExecuted) -> None:
+        if event.owner == ACCOUNT:
+            book = self.books[event.symbol]
+            is_buy = event.side == BUY
+            book.note_fill(is_buy, event.last_qty, event.last_price)
+            bought = event.last_qty if is_buy else -event.last_qty
+            self.spread_cost += bought * (event.last_price - book.price)
+            known = self._by_order_id.get(event.order_id)
+            is_first_fill = event.cum_qty == event.last_qty
+            if known and known.request.ticket and is_first_fill:
                 exits = (x for x in known.request.ticket.exits if (x.side == BUY) != is_buy)
                 prices = ((x.terms and x.terms.stop_price) or x.price for x in exits)
                 self.guessed_exits += any(map(book.lies_behind, prices))
             super()._executed(event)
 
-    def _canceled(self, event: Event) -> None:
-        if event[1] == ACCOUNT:
-            it = decode(event)
-            is_exit = it.link and Link(*it.link).role != LinkRole.ENTRY
-            if is_exit and it.reason == CancelReason.EXPIRED and not Link(*it.link).is_held:
+    def _canceled(self, event: OrderCanceled) -> None:
+        if event.owner == ACCOUNT:
+            link = Link(*event.link) if event.link else None
+            is_active_exit = link and link.role != LinkRole.ENTRY and not link.is_held
+            if is_active_exit and event.reason == CancelReason.EXPIRED:
                 self.expired_exits += 1
             super()._canceled(event)
 
@@ -320,7 +339,7 @@ class BarMarket(BacktestMarket):
     def _show_book(self, symbol: str) -> None:
         """Market data comes from the BarBook, which also knows the orders that have not entered."""
 
-    def _show_trade(self, trade: Trade, event: Event) -> None:
+    def _show_trade(self, trade: Trade, event: OrderExecuted) -> None:
         """See `_show_book`."""
 
     def _state_changed(self, event: Event) -> None:

@@ -7,7 +7,7 @@ import statistics
 from collections.abc import Sequence
 from datetime import datetime
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, Final, TypedDict
 
 from replicated_exchange.arguments import UNIT
 from replicated_exchange.backtest.result import Curves, Result
@@ -19,6 +19,29 @@ from replicated_exchange.play.fidelity import table_values
 FILLS_SHOWN: Final = 10
 _COLUMNS: Final = 64
 _LONG: Final = ("curves", "all_orders")
+
+
+class RunRow(TypedDict):
+    """The keys of one of several runs."""
+
+    seed: int
+    profit: float
+    realized_profit: float
+    open_profit: float
+    fees: float
+    drawdown: float
+    orders: int
+    rejected: int
+    fills: int
+    shares: int
+
+
+class SeveralRuns(TypedDict):
+    """The keys of --json for several runs."""
+
+    runs: Sequence[RunRow]
+    mean_profit: float
+    standard_error: float
 
 
 def facts(result: Result) -> dict[str, Any]:
@@ -122,21 +145,23 @@ def _short(time: Moment) -> str:
     return clock(time)[: 16 if isinstance(time, datetime) else 8]
 
 
-def run_row(result: Result) -> dict[str, Any]:
-    """The keys of one of several runs."""
-    counts = {"rejected": sum(result.rejections.values()), "fills": len(result.fills)}
-    names = "profit", "realized_profit", "open_profit", "fees", "drawdown"
-    amounts = {name: getattr(result, name) for name in names}
+def run_row(result: Result) -> RunRow:
+    """The figures by which several runs are compared."""
     return {
         "seed": result.seed,
-        **amounts,
+        "profit": result.profit,
+        "realized_profit": result.realized_profit,
+        "open_profit": result.open_profit,
+        "fees": result.fees,
+        "drawdown": result.drawdown,
         "orders": result.orders,
-        **counts,
+        "rejected": sum(result.rejections.values()),
+        "fills": len(result.fills),
         "shares": result.shares,
     }
 
 
-def several_runs(rows: Sequence[dict[str, Any]]) -> tuple[dict[str, Any], list[str | Table]]:
+def several_runs(rows: Sequence[RunRow]) -> tuple[SeveralRuns, list[str | Table]]:
     """The keys of --json, and a table with the mean profit and its standard error."""
     profits = [row["profit"] for row in rows]
     mean = round(statistics.fmean(profits), 4)

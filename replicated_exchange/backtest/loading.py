@@ -9,7 +9,7 @@ from importlib.machinery import ModuleSpec, SourceFileLoader
 from importlib.util import module_from_spec
 from pathlib import Path
 from types import ModuleType
-from typing import Any, Final
+from typing import Final, TypeAlias
 
 from replicated_exchange.backtest.strategy import Strategy
 
@@ -51,7 +51,10 @@ def strategy_class(module: ModuleType, name: str = "") -> type[Strategy]:
     return found[chosen[0]]
 
 
-def parameters_of(strategy: type[Strategy]) -> dict[str, Any]:
+Parameter: TypeAlias = bool | int | float | str
+
+
+def parameters_of(strategy: type[Strategy]) -> dict[str, Parameter]:
     """The class attributes that `--set` may change, with their values."""
     return {
         name: value

@@ -16,6 +16,7 @@ from replicated_exchange.market.messages import (
     Reduce,
     Replace,
     ReportKind,
+    Ticket,
     Trade,
 )
 from replicated_exchange.market.offline import OfflineMarket
@@ -23,8 +24,13 @@ from replicated_exchange.market.trader import USUAL_SHARES
 from replicated_exchange.market.value import HiddenValue
 from replicated_exchange.matching.types import BUY, TimeInForce
 from replicated_exchange.oms import commands
-from replicated_exchange.oms.commands import CommandKind
-from replicated_exchange.oms.events import Event, OrderExecuted, RejectReason
+from replicated_exchange.oms.commands import Command, CommandKind
+from replicated_exchange.oms.events import (
+    OrderAccepted,
+    OrderExecuted,
+    OrderRejected,
+    RejectReason,
+)
 from replicated_exchange.oms.handlers.replaces import refusal_of_replace
 from replicated_exchange.oms.sources import with_notional
 from replicated_exchange.oms.state.order_state import Order
@@ -32,7 +38,6 @@ from replicated_exchange.oms.terms import NO_TERMS
 
 LEEWAY: Final = 0.001
 """By themselves, simulated traders hardly ever bid this share above the hidden value."""
-_MATCH: Final = OrderExecuted._fields.index("match_number")
 
 
 class BacktestMarket(OfflineMarket):
@@ -80,25 +85,25 @@ class BacktestMarket(OfflineMarket):
             if order.account != ACCOUNT:
                 yield order.price, order.leaves_qty
 
-    def _is_with_itself(self, event: Event) -> bool:
+    def _is_with_itself(self, event: OrderExecuted) -> bool:
         """Whether the strategy is on both sides. `event` is the incoming order's execution."""
-        return bool(event[1] == ACCOUNT and event[_MATCH] == self._own_match)
+        return event.owner == ACCOUNT and event.match_number == self._own_match
 
     def _show_book(self, symbol: str) -> None:
         self.touched[symbol] = None
         super()._show_book(symbol)
 
-    def _executed(self, event: Event) -> None:
+    def _executed(self, event: OrderExecuted) -> None:
         super()._executed(event)
-        self._own_match = event[_MATCH] if event[1] == ACCOUNT else 0
+        self._own_match = event.match_number if event.owner == ACCOUNT else 0
 
-    def _show_trade(self, trade: Trade, event: Event) -> None:
+    def _show_trade(self, trade: Trade, event: OrderExecuted) -> None:
         """The effect of a trade on the makers grows with the root of its size, so a strategy could
         push the price with many small trades, or with itself, and sell in large ones. Its small
         trades therefore count in proportion to their size, and those with itself not at all."""
         if self._is_with_itself(event):
             trade = trade._replace(weight=0)
-        elif event[1] == ACCOUNT or event[_MATCH] == self._own_match:
+        elif event.owner == ACCOUNT or event.match_number == self._own_match:
             trade = trade._replace(weight=sqrt(min(trade.quantity / USUAL_SHARES, 1)))
         super()._show_trade(trade, event)
 
@@ -110,39 +115,33 @@ class BacktestMarket(OfflineMarket):
         ):
             super()._enter(request)
             return
-        legs = [
-            commands.Leg(
-                *(str(self._register(x)), "", x.symbol, x.side, x.order_type, x.time_in_force),
-                *(x.quantity, x.price, tuple(x.terms or NO_TERMS), b""),
-            )
-            for x in (request, *ticket.exits)
-        ]
-        first = legs[0]
-        name, terms = first.cl_ord_id, first.terms if request.terms else None
-        fields: tuple[object, ...]
-        if ticket.exits:
-            kind = CommandKind.ENTER_LINKED_ORDERS
-            fields = name, ticket.order_class, tuple(legs), 0
-        elif ticket.reduces_only:
-            kind = CommandKind.CLOSE_POSITION
-            fields = name, first.symbol, first.side, first.time_in_force, first.quantity, 0, 0
-        elif ticket.notional:
-            kind, memo = CommandKind.ENTER_NOTIONAL_ORDER, with_notional(b"", ticket.notional)
-            fields = name, *first[2:6], ticket.notional, first.price, terms, memo, 0
-        else:
-            kind, fields = CommandKind.ENTER_ORDER, ("", name, *first[2:])
-        self.command((int(kind), ACCOUNT, 0, *fields))
+        legs = tuple(self._leg(each) for each in (request, *ticket.exits))
+        self.command(_web_command(ticket, legs, has_terms=bool(request.terms)))
 
-    def _accepted(self, event: Event) -> None:
+    def _leg(self, request: Enter) -> commands.Leg:
+        return commands.Leg(
+            cl_ord_id=str(self._register(request)),
+            account="",
+            symbol=request.symbol,
+            side=request.side,
+            order_type=request.order_type,
+            time_in_force=request.time_in_force,
+            quantity=request.quantity,
+            price=request.price,
+            terms=tuple(request.terms or NO_TERMS),
+            memo=b"",
+        )
+
+    def _accepted(self, event: OrderAccepted) -> None:
         """The exchange finds the shares of an order for an amount."""
         super()._accepted(event)
-        known = self._by_order_id.get(event[3])
+        known = self._by_order_id.get(event.order_id)
         if known and known.request.ticket and known.request.ticket.notional:
-            self._report(known, ReportKind.REPLACED, event[12], event[10])
+            self._report(known, ReportKind.REPLACED, event.leaves_qty, event.price)
 
-    def _rejected(self, event: Event) -> None:
+    def _rejected(self, event: OrderRejected) -> None:
         """A post-only order that would trade is canceled, as on OUCH."""
-        if event[16] == RejectReason.POST_ONLY_WOULD_TRADE:
+        if event.reason == RejectReason.POST_ONLY_WOULD_TRADE:
             self._report(known := self._answered(event), ReportKind.CANCELED)
             self._forget(known)
         else:
@@ -176,3 +175,61 @@ class BacktestMarket(OfflineMarket):
             return False
         refusal = refusal_of_replace(state, order, request.quantity, request.price, None)
         return refusal is not None and refusal[0] != RejectReason.POST_ONLY_WOULD_TRADE
+
+
+def _web_command(ticket: Ticket, legs: tuple[commands.Leg, ...], *, has_terms: bool) -> Command:
+    """The command for the first of the legs, and for its exits if it has any."""
+    order = legs[0]
+    if ticket.exits:
+        return commands.EnterLinkedOrders(
+            CommandKind.ENTER_LINKED_ORDERS,
+            session=ACCOUNT,
+            msg_seq_num=0,
+            list_id=order.cl_ord_id,
+            order_class=ticket.order_class,
+            legs=legs,
+            is_late=0,
+        )
+    if ticket.reduces_only:
+        return commands.ClosePosition(
+            CommandKind.CLOSE_POSITION,
+            session=ACCOUNT,
+            msg_seq_num=0,
+            cl_ord_id=order.cl_ord_id,
+            symbol=order.symbol,
+            side=order.side,
+            time_in_force=order.time_in_force,
+            quantity=order.quantity,
+            percent=0,
+            is_late=0,
+        )
+    if ticket.notional:
+        return commands.EnterNotionalOrder(
+            CommandKind.ENTER_NOTIONAL_ORDER,
+            session=ACCOUNT,
+            msg_seq_num=0,
+            cl_ord_id=order.cl_ord_id,
+            symbol=order.symbol,
+            side=order.side,
+            order_type=order.order_type,
+            time_in_force=order.time_in_force,
+            notional=ticket.notional,
+            price=order.price,
+            terms=order.terms if has_terms else None,
+            memo=with_notional(b"", ticket.notional),
+            is_late=0,
+        )
+    return commands.FullEnterOrder(
+        CommandKind.ENTER_ORDER,
+        session=ACCOUNT,
+        msg_seq_num=0,
+        account="",
+        cl_ord_id=order.cl_ord_id,
+        symbol=order.symbol,
+        side=order.side,
+        order_type=order.order_type,
+        time_in_force=order.time_in_force,
+        quantity=order.quantity,
+        price=order.price,
+        terms=order.terms,
+    )

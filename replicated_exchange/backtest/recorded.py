@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
-from typing import Any, Final
+from typing import Final
 
 from replicated_exchange.backtest.desk import ACCOUNT
 from replicated_exchange.backtest.views import MIDNIGHT_NS
@@ -13,6 +13,7 @@ from replicated_exchange.market.messages import Report, ReportKind, SetState, Tr
 from replicated_exchange.matching.types import BUY, SELL, TimeInForce
 from replicated_exchange.oms.events import RejectReason, TradingState
 from replicated_exchange.oms.terms import Instruction, Terms
+from replicated_exchange.play.facts import FlowFacts, RowCounts
 from replicated_exchange.play.fidelity import execution_facts, file_facts
 from replicated_exchange.play.files import FlowFile
 from replicated_exchange.play.requests import Action, Request, Skipped, Translator
@@ -125,11 +126,11 @@ class RecordedFlow(Agent):
         self._rejections = Counter[int]()
 
     @property
-    def facts(self) -> dict[str, Any]:
+    def facts(self) -> FlowFacts:
         """The counts of rows and trades, and the warnings, with the keys of a play."""
         skipped = self._translator.skipped + Counter({Skipped.ORDER_GONE: self._gone})
         trades = self._trades.reproduced, self._trades.between_recorded, self._trades.with_others
-        facts = {
+        counts: RowCounts = {
             "rows": self._translator.rows,
             "skipped": {str(reason): count for reason, count in skipped.most_common()},
             "rejected": self._rejections.total(),
@@ -137,7 +138,7 @@ class RecordedFlow(Agent):
         }
         reasons = [RejectReason(code).name for code, _ in self._rejections.most_common(1)]
         reason = "".join(reasons).lower().replace("_", " ")
-        return facts | file_facts(self._file, self._translator, facts, reason, self._from_ns)
+        return {**counts, **file_facts(self._file, self._translator, counts, reason, self._from_ns)}
 
     def on_start(self) -> None:
         self._await_next()

@@ -17,7 +17,7 @@ from replicated_exchange.market.messages import Cancel, Enter, Quote, Reduce, Re
 from replicated_exchange.matching.types import BUY, SELL
 from replicated_exchange.oms.commands import Command, CommandKind
 from replicated_exchange.oms.commands.marks import SetMark
-from replicated_exchange.oms.events import Event
+from replicated_exchange.oms.events import Event, OrderExecuted, TradingAction
 from replicated_exchange.oms.price import BASIS_POINTS, HIGHEST_PRICE
 from replicated_exchange.oms.state.reference_data import HIGHEST_QUANTITY, Instrument
 from replicated_exchange.oms.state.trading_state import price_band
@@ -121,12 +121,12 @@ class RecordedMarket(BacktestMarket):
         if not self.floor.tickers[symbol].latest.volume:
             self.floor.set_reference(self.floor.now_ns, symbol, price)
 
-    def _show_trade(self, trade: Trade, event: Event) -> None:
+    def _show_trade(self, trade: Trade, event: OrderExecuted) -> None:
         if trade.symbol in self._midpoints and not self._is_with_itself(event):
             del self._midpoints[trade.symbol]
             self._new_marks[trade.symbol] = trade.price
         super()._show_trade(trade, event)
 
-    def _state_changed(self, event: Event) -> None:
+    def _state_changed(self, event: TradingAction) -> None:
         """The last price stays, since a recording has no splits."""
-        self.floor.set_state(self.floor.now_ns, event[2], int(event[4]))
+        self.floor.set_state(self.floor.now_ns, event.symbol, int(event.trading_state))

@@ -17,6 +17,7 @@ from replicated_exchange.market.floor import Floor
 from replicated_exchange.market.messages import SECOND_NS
 from replicated_exchange.market.ticker import Ticker
 from replicated_exchange.oms.events import TradingState
+from replicated_exchange.play.facts import FlowFacts
 
 SAMPLES_MAX: Final = 100_000
 """More than the seconds of a day. A longer run keeps every second one, and so on."""
@@ -116,7 +117,7 @@ class Result:
     holdings: list[Holding] = _REQUIRED
     fills: list[Fill] = field(default=_REQUIRED, repr=False)
     curves: Curves = field(default=_REQUIRED, repr=False)
-    flow: dict[str, Any] | None = None
+    flow: FlowFacts | None = None
     """The counts of the rows of recorded flow."""
     all_orders: list[OrderValues] = field(default_factory=list, repr=False)
     performance: Performance | None = None
@@ -223,7 +224,7 @@ class Recorder:
         cost = account.position.cost + (shares - account.position.shares) * account.first_price
         return account.public.worth(shares, cost).amount
 
-    def result(self, seed: int, desk: Desk, cash: int, flow: dict[str, Any] | None) -> Result:
+    def result(self, seed: int, desk: Desk, cash: int, flow: FlowFacts | None) -> Result:
         """The result until now. `cash` is that of the account."""
         if self._times[-1] == self._floor.now_ns:
             for series in (self._times, self._profits, *self._prices.values()):

@@ -36,7 +36,14 @@ from replicated_exchange.oms.accounts.fee_rates import LIQUIDITIES, RateRow, par
 from replicated_exchange.oms.accounts.limits import AccountType
 from replicated_exchange.oms.accounts.margin import US_RULES, MarginRules
 from replicated_exchange.oms.commands import CommandKind, SetMarginRules
-from replicated_exchange.oms.events import Event, EventKind, RejectReason
+from replicated_exchange.oms.events import (
+    CancelRejected,
+    Event,
+    EventKind,
+    OrderExecuted,
+    OrderRejected,
+    RejectReason,
+)
 from replicated_exchange.oms.events.table import decode
 from replicated_exchange.oms.linked_orders import Link
 from replicated_exchange.oms.price import HIGHEST_PRICE
@@ -179,29 +186,35 @@ def _on_bars(
 class _OwnEvents:
     """Reads the fills and rejections of the strategy as they happen, before its delay."""
 
+    _KINDS: Final = frozenset(
+        {EventKind.ORDER_EXECUTED, EventKind.ORDER_REJECTED, EventKind.CANCEL_REJECTED}
+    )
+
     def __init__(self, recorder: Recorder, touched: dict[str, None]) -> None:
         self._recorder, self._touched = recorder, touched
         self._rejections = deque[str]()
         self._rejected_changes = deque[tuple[int, str]]()
 
     def read(self, now_ns: int, events: Sequence[Event]) -> None:
-        for event in events:
-            if event[0] == EventKind.ORDER_EXECUTED and event[1] == ACCOUNT:
-                fill = decode(event)
-                facts = fill.side, fill.last_qty, fill.last_price, fill.fee, fill.liquidity
-                self._recorder.add_fill(fill_view(now_ns, fill.symbol, *facts), now_ns)
-            elif event[0] == EventKind.ORDER_REJECTED and event[1] == ACCOUNT:
-                rejection = decode(event)
-                is_exit = rejection.link and not Link(*rejection.link).is_first
-                if is_exit or rejection.reason == RejectReason.POST_ONLY_WOULD_TRADE:
-                    continue
-                self._rejections.append(reject_text(rejection))
-                self._recorder.add_rejection(rejection.reason, self._rejections[-1])
-            elif event[0] == EventKind.CANCEL_REJECTED and event[1] == ACCOUNT:
-                refusal = decode(event)
-                self._rejected_changes.append((refusal.reason, reject_text(refusal)))
+        for event in (decode(each) for each in events if each[0] in self._KINDS):
+            if event.owner != ACCOUNT:
+                continue
+            if isinstance(event, OrderExecuted):
+                facts = event.side, event.last_qty, event.last_price, event.fee, event.liquidity
+                self._recorder.add_fill(fill_view(now_ns, event.symbol, *facts), now_ns)
+            elif isinstance(event, OrderRejected):
+                self._rejected(event)
+            elif isinstance(event, CancelRejected):
+                self._rejected_changes.append((event.reason, reject_text(event)))
         while self._touched:
             self._recorder.revalue(self._touched.popitem()[0])
+
+    def _rejected(self, event: OrderRejected) -> None:
+        """A list counts once, and a post-only order that would trade is reported as canceled."""
+        is_exit = event.link and not Link(*event.link).is_first
+        if not is_exit and event.reason != RejectReason.POST_ONLY_WOULD_TRADE:
+            self._rejections.append(reject_text(event))
+            self._recorder.add_rejection(event.reason, self._rejections[-1])
 
     def reason_of(self, report: Report) -> str:
         """A report has only the code of a rejection. Reports arrive in the order of the events."""

@@ -26,6 +26,8 @@ from replicated_exchange.oms.price import format_amount, parse_amount
 
 if TYPE_CHECKING:
     from replicated_exchange.backtest import Result, Settings, Strategy
+    from replicated_exchange.backtest.display import RunRow
+    from replicated_exchange.play.facts import FlowFacts
 
 
 def _cash(ctx: click.Context, param: click.Parameter, text: str) -> float:
@@ -206,14 +208,14 @@ def _load_and_run(
 
 def _summary(
     run: Callable[[int], tuple[type[Strategy], Result]], seed: int
-) -> tuple[dict[str, Any], dict[str, Any]]:
+) -> tuple[files.StrategyFacts, FlowFacts | None, RunRow]:
     from replicated_exchange.backtest import display
 
     strategy, result = run(seed)
-    return files.facts_of(strategy) | {"flow": result.flow}, display.run_row(result)
+    return files.facts_of(strategy), result.flow, display.run_row(result)
 
 
-def _warn_about(flow: dict[str, Any] | None) -> None:
+def _warn_about(flow: FlowFacts | None) -> None:
     """After the result, which is longer than a screen."""
     for sentence in flow["warnings"] if flow else ():
         warn(sentence)

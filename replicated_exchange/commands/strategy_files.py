@@ -7,7 +7,7 @@ import os
 import traceback
 from collections.abc import Iterator, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final, TypedDict
 
 import click
 
@@ -27,6 +27,7 @@ from replicated_exchange.oms.state.reference_data import is_symbol
 
 if TYPE_CHECKING:
     from replicated_exchange.backtest import Result, Strategy
+    from replicated_exchange.backtest.loading import Parameter
 
 _OUTPUT: Final = click.Path(path_type=Path, dir_okay=False, writable=True)
 _PACKAGES: Final = {
@@ -147,7 +148,14 @@ def report_run(
     report(facts_of(strategy) | display.facts(result), *heading, "", *display.one_run(result))
 
 
-def facts_of(strategy: type[Strategy]) -> dict[str, Any]:
+class StrategyFacts(TypedDict):
+    """The name of a strategy's class, and the values that `--set` may change."""
+
+    strategy: str
+    parameters: dict[str, Parameter]
+
+
+def facts_of(strategy: type[Strategy]) -> StrategyFacts:
     """The first keys of --json."""
     from replicated_exchange.backtest.loading import parameters_of
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from random import Random
-from typing import Any, Final, NamedTuple, TypeAlias
+from typing import Any, Final, NamedTuple, TypeAlias, TypeVar
 from zlib import crc32
 
 from replicated_exchange import native
@@ -33,11 +33,26 @@ from replicated_exchange.oms.accounts.fee_rates import RateRow
 from replicated_exchange.oms.accounts.limits import AccountType
 from replicated_exchange.oms.commands import CHANNEL_BITS, Command, CommandKind
 from replicated_exchange.oms.events import (
+    AuctionExecuted,
+    BookAdded,
+    BookDeleted,
+    BookExecuted,
+    BookReduced,
+    BookReplaced,
+    CancelRejected,
+    CommandRefused,
     Event,
     EventKind,
     Liquidity,
+    NumberRejected,
+    OrderAccepted,
+    OrderCanceled,
     OrderExecuted,
+    OrderReduced,
+    OrderRejected,
     OrderReplaced,
+    PriceBandSet,
+    TradingAction,
     TradingState,
 )
 from replicated_exchange.oms.handlers.fair_access import next_release_ns
@@ -48,6 +63,8 @@ from replicated_exchange.oms.state.reference_data import (
     reference_data_problems,
 )
 from replicated_exchange.oms.state_machine import ExchangeStateMachine
+from replicated_exchange.oms.terms import Terms
+from replicated_exchange.oms.wire import EventRecord, read, trimmed
 
 START_NS: Final = 1_767_623_400 * SECOND_NS
 """Monday, 5 January 2026, 09:30 in New York."""
@@ -59,14 +76,11 @@ BY_NAME: Final = -1
 _LARGEST_VALUE: Final = 10**15
 _CONTINUE_NS: Final = 100_000
 """The time between two entries that continue long work."""
-_ENTER: Final = int(CommandKind.ENTER_NUMBERED_ORDER)
-_REDUCE: Final = int(CommandKind.REDUCE_NUMBERED_ORDER)
-_REPLACE: Final = int(CommandKind.REPLACE_NUMBERED_ORDER)
-_FEE: Final = OrderExecuted._fields.index("fee")
-_TERMS: Final = OrderReplaced._fields.index("terms")
 _TAKING: Final = (Liquidity.REMOVED, Liquidity.REMOVED_AT_MIDPOINT)
 
 Observer: TypeAlias = Callable[[int, Sequence[Event]], None]
+_BookEvent: TypeAlias = BookAdded | BookReduced | BookDeleted | BookReplaced | BookExecuted
+_Record = TypeVar("_Record", bound=EventRecord)
 
 
 class SetupError(ValueError):
@@ -216,7 +230,7 @@ class OfflineMarket:
     def _set_up(self, command: Command) -> None:
         for event in self.command(command):
             if event[0] == EventKind.COMMAND_REFUSED:
-                raise SetupError(event[2])
+                raise SetupError(read(CommandRefused, event).problem)
         while self._is_continuing:
             self.run(self.floor.next_ns)
 
@@ -244,54 +258,97 @@ class OfflineMarket:
         return number
 
     def _enter(self, request: Enter) -> None:
-        account, _, symbol, side, quantity, price, time_in_force, order_type, terms, _ = request
+        account, terms = request.account, request.terms
         state = self.machine.state
         if account not in state.sessions:
             self.add_account(account)
+        if terms is not None and request.time_in_force == TimeInForce.GTD:
+            # A numbered order states a duration in place of its expire time.
+            lifetime_ns = max(terms.expire_time_ns - self.floor.now_ns, 0)
+            terms = terms._replace(expire_time_ns=lifetime_ns)
         channel = state.days_before << CHANNEL_BITS
-        number = self._register(request, channel)
-        command: Command = (
-            *(_ENTER, account, channel, number, symbol),
-            *(int(side), int(order_type), int(time_in_force), quantity, price, 0, 0, ""),
-            self._memos.get(account, b""),
+        order = commands.FullEnterNumberedOrder(
+            CommandKind.ENTER_NUMBERED_ORDER,
+            session=account,
+            channel=channel,
+            number=self._register(request, channel),
+            symbol=request.symbol,
+            side=int(request.side),
+            order_type=int(request.order_type),
+            time_in_force=int(request.time_in_force),
+            quantity=request.quantity,
+            price=request.price,
+            group_id=0,
+            refusal=0,
+            found="",
+            memo=self._memos.get(account, b""),
+            terms=() if terms is None else tuple(map(int, terms)),
         )
-        if terms is not None:
-            if time_in_force == TimeInForce.GTD:  # a numbered order states a duration
-                lifetime_ns = max(terms.expire_time_ns - self.floor.now_ns, 0)
-                terms = terms._replace(expire_time_ns=lifetime_ns)
-            command += (tuple(map(int, terms)),)
-        self.command(command)
+        self.command(trimmed(order))
 
     def _change(self, request: Cancel | Reduce | Replace) -> None:
         known = self._by_order.get(request.order)
         if known is None:
             return
-        account, channel = request.account, known.channel
         if known.replacing:
             known.held.append(request)
-        elif channel >> CHANNEL_BITS != self.machine.state.days_before:
+        elif known.channel >> CHANNEL_BITS != self.machine.state.days_before:
             self._change_by_id(request, known)
         elif isinstance(request, Replace):
-            number = known.replacing = self._new_number()
-            self._by_number[number] = known
-            entered = known.request
-            time_in_force = int(entered.time_in_force)
-            new = (time_in_force, request.quantity, request.price, int(entered.order_type))
-            command = (_REPLACE, account, channel, known.number, number, *new, 0, "", b"")
-            self.command(command if entered.terms is None else (*command, ()))
+            self._replace(request, known)
         else:
             quantity = request.quantity if isinstance(request, Reduce) else 0
-            self.command((_REDUCE, account, channel, known.number, quantity))
+            kind = CommandKind.REDUCE_NUMBERED_ORDER
+            self.command(
+                commands.ReduceNumberedOrder(
+                    kind, request.account, known.channel, known.number, quantity
+                )
+            )
+
+    def _replace(self, request: Replace, known: _Open) -> None:
+        known.replacing = self._new_number()
+        self._by_number[known.replacing] = known
+        replace = commands.FullReplaceNumberedOrder(
+            CommandKind.REPLACE_NUMBERED_ORDER,
+            session=request.account,
+            channel=known.channel,
+            orig_number=known.number,
+            number=known.replacing,
+            time_in_force=int(known.request.time_in_force),
+            quantity=request.quantity,
+            price=request.price,
+            order_type=int(known.request.order_type),
+            refusal=0,
+            found="",
+            memo=b"",
+        )
+        # An empty change of the terms keeps those of the order, so only a plain order omits it.
+        self.command(trimmed(replace) if known.request.terms is None else replace)
 
     def _change_by_id(self, request: Cancel | Reduce | Replace, known: _Open) -> None:
         """The number of an order names it only on its first trading day."""
-        head = request.account, 0, f"change-{self._new_number()}", known.order_id
+        name = f"change-{self._new_number()}"
         if isinstance(request, Cancel):
-            self.command(commands.CancelOrderById(CommandKind.CANCEL_ORDER_BY_ID, *head))
-        else:
-            price, more = request[3:] if isinstance(request, Replace) else (None, None)
-            new = 0, request.quantity, price or None, *(more[1:] if more else (None, ())), b"", 0
-            self.command((int(CommandKind.CHANGE_ORDER), *head, *new))
+            kind = CommandKind.CANCEL_ORDER_BY_ID
+            self.command(commands.CancelOrderById(kind, request.account, 0, name, known.order_id))
+            return
+        price = request.price if isinstance(request, Replace) else 0
+        amendment = request.amendment if isinstance(request, Replace) else None
+        change = commands.ChangeOrder(
+            CommandKind.CHANGE_ORDER,
+            session=request.account,
+            msg_seq_num=0,
+            cl_ord_id=name,
+            order_id=known.order_id,
+            renames=0,
+            quantity=request.quantity,
+            price=price or None,
+            time_in_force=amendment.time_in_force if amendment else None,
+            terms=amendment.terms if amendment else (),
+            memo=b"",
+            is_late=0,
+        )
+        self.command(change)
 
     def _set_state(self, request: SetState) -> None:
         symbol, state = request
@@ -301,36 +358,45 @@ class OfflineMarket:
             kind = CommandKind.SET_TRADING_STATE
             self.command(commands.SetTradingState(kind, symbol, int(state), SCENARIO_REASON))
 
-    # ---- events to reports and market data; the positions are those of oms.events ----
+    # ---- events to reports and market data ----
 
     def _event_readers(self) -> dict[int, Callable[[Event], None]]:
-        of_books = (
-            *(EventKind.BOOK_ADDED, EventKind.BOOK_REDUCED, EventKind.BOOK_DELETED),
-            *(EventKind.BOOK_REPLACED, EventKind.BOOK_EXECUTED),
-        )
         readers = {
-            EventKind.ORDER_ACCEPTED: self._accepted,
-            EventKind.ORDER_REJECTED: self._rejected,
-            EventKind.ORDER_EXECUTED: self._executed,
-            EventKind.ORDER_CANCELED: self._canceled,
-            EventKind.ORDER_REDUCED: self._reduced,
-            EventKind.ORDER_REPLACED: self._replaced,
-            EventKind.NUMBER_REJECTED: self._replace_rejected,
-            EventKind.CANCEL_REJECTED: self._change_rejected,
-            EventKind.AUCTION_EXECUTED: self._auction_ended,
-            EventKind.TRADING_ACTION: self._state_changed,
-            EventKind.PRICE_BAND_SET: self._band_set,
-            **dict.fromkeys(of_books, self._book_changed),
+            EventKind.ORDER_ACCEPTED: _reading(OrderAccepted, self._accepted),
+            EventKind.ORDER_REJECTED: _reading(OrderRejected, self._rejected),
+            EventKind.ORDER_EXECUTED: _reading(OrderExecuted, self._executed),
+            EventKind.ORDER_CANCELED: _reading(OrderCanceled, self._canceled),
+            EventKind.ORDER_REDUCED: _reading(OrderReduced, self._reduced),
+            EventKind.ORDER_REPLACED: _reading(OrderReplaced, self._replaced),
+            EventKind.NUMBER_REJECTED: _reading(NumberRejected, self._replace_rejected),
+            EventKind.CANCEL_REJECTED: _reading(CancelRejected, self._change_rejected),
+            EventKind.AUCTION_EXECUTED: _reading(AuctionExecuted, self._auction_ended),
+            EventKind.TRADING_ACTION: _reading(TradingAction, self._state_changed),
+            EventKind.PRICE_BAND_SET: _reading(PriceBandSet, self._band_set),
+            EventKind.BOOK_ADDED: _reading(BookAdded, self._book_changed),
+            EventKind.BOOK_REDUCED: _reading(BookReduced, self._book_changed),
+            EventKind.BOOK_DELETED: _reading(BookDeleted, self._book_changed),
+            EventKind.BOOK_REPLACED: _reading(BookReplaced, self._book_changed),
+            EventKind.BOOK_EXECUTED: _reading(BookExecuted, self._book_changed),
         }
         return {int(kind): reader for kind, reader in readers.items()}
 
-    def _report(self, known: _Open | None, kind: ReportKind, *facts: int) -> None:
+    def _report(
+        self,
+        known: _Open | None,
+        kind: ReportKind,
+        quantity: int = 0,
+        price: int = 0,
+        fee: int = 0,
+        code: int = 0,
+    ) -> None:
         if known is not None:
-            self.floor.report(self.floor.now_ns, Report(kind, known.request.order, *facts))
+            report = Report(kind, known.request.order, quantity, price, fee, code)
+            self.floor.report(self.floor.now_ns, report)
 
-    def _answered(self, event: Event) -> _Open | None:
+    def _answered(self, event: OrderAccepted | OrderRejected) -> _Open | None:
         """The order whose entry an event answers; None for an order that no agent has sent."""
-        name = event[2]
+        name = event.cl_ord_id
         return self._by_number.pop(int(name), None) if name.isdecimal() else None
 
     def _forget(self, known: _Open | None) -> None:
@@ -339,60 +405,58 @@ class OfflineMarket:
             self._by_order_id.pop(known.order_id, None)
             self._by_number.pop(known.replacing, None)
 
-    def _accepted(self, event: Event) -> None:
+    def _accepted(self, event: OrderAccepted) -> None:
         if known := self._answered(event):
-            known.order_id = event[3]
+            known.order_id = event.order_id
             self._by_order_id[known.order_id] = known
             self._report(known, ReportKind.ACCEPTED)
 
-    def _rejected(self, event: Event) -> None:
+    def _rejected(self, event: OrderRejected) -> None:
         known = self._answered(event)
-        self._report(known, ReportKind.REJECTED, 0, 0, 0, event[16])
+        self._report(known, ReportKind.REJECTED, code=event.reason)
         self._forget(known)
 
-    def _executed(self, event: Event) -> None:
-        known = self._by_order_id.get(event[3])
-        quantity, price, _, liquidity = event[16:20]
-        fee = event[_FEE] if len(event) > _FEE else 0
-        self._report(known, ReportKind.EXECUTED, quantity, price, fee, liquidity)
-        if not event[12]:
+    def _executed(self, event: OrderExecuted) -> None:
+        known = self._by_order_id.get(event.order_id)
+        quantity, price = event.last_qty, event.last_price
+        self._report(known, ReportKind.EXECUTED, quantity, price, event.fee, event.liquidity)
+        if not event.leaves_qty:
             self._forget(known)
-        symbol = event[5]
-        if symbol in self.floor.tickers:
-            self._changed[self.floor.tickers[symbol].instrument.stock_locate] = None
-        if liquidity in _TAKING:
-            side = BUY if event[6] == BUY else SELL
-            self._show_trade(Trade(self.floor.now_ns, symbol, quantity, price, side), event)
+        if event.symbol in self.floor.tickers:
+            self._changed[self.floor.tickers[event.symbol].instrument.stock_locate] = None
+        if event.liquidity in _TAKING:
+            side = BUY if event.side == BUY else SELL
+            self._show_trade(Trade(self.floor.now_ns, event.symbol, quantity, price, side), event)
 
-    def _show_trade(self, trade: Trade, event: Event) -> None:
+    def _show_trade(self, trade: Trade, event: OrderExecuted) -> None:
         """`event` is the execution of the incoming order."""
         self.floor.add_trade(trade)
 
-    def _canceled(self, event: Event) -> None:
-        known = self._by_order_id.get(event[3])
-        self._report(known, ReportKind.CANCELED, 0, 0, 0, event[18])
+    def _canceled(self, event: OrderCanceled) -> None:
+        known = self._by_order_id.get(event.order_id)
+        self._report(known, ReportKind.CANCELED, code=event.reason)
         self._forget(known)
 
-    def _reduced(self, event: Event) -> None:
-        self._report(self._by_order_id.get(event[3]), ReportKind.REDUCED, event[16])
+    def _reduced(self, event: OrderReduced) -> None:
+        self._report(self._by_order_id.get(event.order_id), ReportKind.REDUCED, event.canceled_qty)
 
-    def _replaced(self, event: Event) -> None:
-        if known := self._by_order_id.get(event[3]):
-            stop_price = event[_TERMS][0] if len(event) > _TERMS and event[_TERMS] else 0
-            self._report(known, ReportKind.REPLACED, event[12], event[10], 0, stop_price)
+    def _replaced(self, event: OrderReplaced) -> None:
+        if known := self._by_order_id.get(event.order_id):
+            stop_price = Terms(*event.terms).stop_price if event.terms else 0
+            self._report(known, ReportKind.REPLACED, event.leaves_qty, event.price, code=stop_price)
             known.number = known.replacing or known.number
             self._release(known)
-            if not event[12]:
+            if not event.leaves_qty:
                 self._forget(known)
 
-    def _replace_rejected(self, event: Event) -> None:
-        if (known := self._by_number.get(event[3])) and known.replacing:
-            self._report(known, ReportKind.CHANGE_REJECTED, 0, 0, 0, event[4])
+    def _replace_rejected(self, event: NumberRejected) -> None:
+        if (known := self._by_number.get(event.number)) and known.replacing:
+            self._report(known, ReportKind.CHANGE_REJECTED, code=event.reason)
             self._release(known)
 
-    def _change_rejected(self, event: Event) -> None:
-        known = self._by_order_id.get(event[4])
-        self._report(known, ReportKind.CHANGE_REJECTED, 0, 0, 0, event[9])
+    def _change_rejected(self, event: CancelRejected) -> None:
+        known = self._by_order_id.get(event.order_id)
+        self._report(known, ReportKind.CHANGE_REJECTED, code=event.reason)
 
     def _release(self, known: _Open) -> None:
         self._by_number.pop(known.replacing, None)
@@ -400,23 +464,23 @@ class OfflineMarket:
             self.floor.schedule(self.floor.now_ns, self._change, (request,))
         known.replacing, known.held = 0, []
 
-    def _auction_ended(self, event: Event) -> None:
-        _, _, _, symbol, quantity, price, _, _ = event
-        if quantity:
-            self.floor.add_trade(Trade(self.floor.now_ns, symbol, quantity, price, 0))
+    def _auction_ended(self, event: AuctionExecuted) -> None:
+        if event.quantity:
+            trade = Trade(self.floor.now_ns, event.symbol, event.quantity, event.price, 0)
+            self.floor.add_trade(trade)
 
-    def _state_changed(self, event: Event) -> None:
-        _, _, symbol, _, state, _ = event
-        floor, price = self.floor, self.machine.state.listings[symbol].auction_reference
-        floor.set_reference(floor.now_ns, symbol, price)
-        floor.set_state(floor.now_ns, symbol, int(state))
+    def _state_changed(self, event: TradingAction) -> None:
+        floor = self.floor
+        price = self.machine.state.listings[event.symbol].auction_reference
+        floor.set_reference(floor.now_ns, event.symbol, price)
+        floor.set_state(floor.now_ns, event.symbol, int(event.trading_state))
 
-    def _band_set(self, event: Event) -> None:
-        self.floor.set_band(self.floor.now_ns, event[3], event[5], event[6])
+    def _band_set(self, event: PriceBandSet) -> None:
+        self.floor.set_band(self.floor.now_ns, event.symbol, event.band_low, event.band_high)
 
-    def _book_changed(self, event: Event) -> None:
-        if event[2] in self._symbols:
-            self._changed[event[2]] = None
+    def _book_changed(self, event: _BookEvent) -> None:
+        if event.stock_locate in self._symbols:
+            self._changed[event.stock_locate] = None
 
     def _show_book(self, symbol: str) -> None:
         floor, listing = self.floor, self.machine.state.listings[symbol]
@@ -430,6 +494,12 @@ class OfflineMarket:
             floor.set_book(floor.now_ns, symbol, best, *sides)
         else:
             floor.set_book(floor.now_ns, symbol, best)
+
+
+def _reading(
+    event_class: Callable[..., _Record], reader: Callable[[_Record], None]
+) -> Callable[[Event], None]:
+    return lambda event: reader(read(event_class, event))
 
 
 def _account(name: str, firm: str = "") -> tuple[str, str, int, int]:

@@ -18,7 +18,14 @@ from replicated_exchange.market.messages import SECOND_NS
 from replicated_exchange.market.offline import START_NS, OfflineMarket
 from replicated_exchange.market.population import REALISTIC_PACE, populate
 from replicated_exchange.matching.types import BUY
-from replicated_exchange.oms.events import Event, EventKind, Liquidity
+from replicated_exchange.oms.events import (
+    BookAdded,
+    BookDeleted,
+    Event,
+    Liquidity,
+    OrderExecuted,
+)
+from replicated_exchange.oms.events.table import decode
 from replicated_exchange.oms.price import BASIS_POINTS
 from replicated_exchange.oms.state.reference_data import Instrument
 from replicated_exchange.play.rows import Row, RowKind
@@ -176,11 +183,12 @@ def simulated_rows(
 
 def _rows_of(now_ns: int, events: Sequence[Event]) -> Iterator[Row]:
     """The rows that the feed shows. The traders neither reduce nor replace orders."""
-    for event in events:
-        if event[0] == EventKind.BOOK_ADDED:
-            _, _, _, order, side, shares, price = event
-            yield Row(0, now_ns, RowKind.ADD, "", order, side == BUY, shares, price)
-        elif event[0] == EventKind.BOOK_DELETED:
-            yield Row(0, now_ns, RowKind.DELETE, "", event[3])
-        elif event[0] == EventKind.ORDER_EXECUTED and event[19] == Liquidity.ADDED:
-            yield Row(0, now_ns, RowKind.EXECUTE, "", event[15], shares=event[16])
+    for event in map(decode, events):
+        if isinstance(event, BookAdded):
+            order, is_buy = event.order_reference_number, event.side == BUY
+            yield Row(0, now_ns, RowKind.ADD, "", order, is_buy, event.quantity, event.price)
+        elif isinstance(event, BookDeleted):
+            yield Row(0, now_ns, RowKind.DELETE, "", event.order_reference_number)
+        elif isinstance(event, OrderExecuted) and event.liquidity == Liquidity.ADDED:
+            order = event.order_reference_number
+            yield Row(0, now_ns, RowKind.EXECUTE, "", order, shares=event.last_qty)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Callable, Iterator
-from typing import Any, Final
+from typing import Final
 
 from rich.console import Console
 from rich.progress import BarColumn, Progress, TaskProgressColumn, TextColumn, TimeRemainingColumn
@@ -13,6 +13,7 @@ from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.server.plain_text import plain
 from replicated_exchange.exchange.terminal import streams
 from replicated_exchange.exchange.terminal.output import Table, say
+from replicated_exchange.play.facts import PlayFacts
 from replicated_exchange.play.fidelity import table_values
 
 _BAR_EVERY_S: Final = 0.1
@@ -52,7 +53,7 @@ def progress(title: str, total: int) -> Iterator[Callable[[int, str], None]]:
         yield show
 
 
-def tables(facts: dict[str, Any]) -> list[Table]:
+def tables(facts: PlayFacts) -> list[Table]:
     """The result for a reader."""
     values = {
         "rows": f"{facts['rows']:,}",

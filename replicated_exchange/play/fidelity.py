@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 from math import inf
-from typing import Any, Final
+from typing import Final
 
 from replicated_exchange.exchange.terminal.output import counted
+from replicated_exchange.play.facts import ExecutionFacts, FileFacts, RowCounts
 from replicated_exchange.play.files import FlowFile
 from replicated_exchange.play.lobster import LobsterReader
 from replicated_exchange.play.requests import Skipped, Translator
@@ -24,7 +25,7 @@ _GET_ORDERBOOK: Final = (
 
 def execution_facts(
     translator: Translator, reproduced: int, between_recorded: int, with_others: int
-) -> dict[str, Any]:
+) -> ExecutionFacts:
     """Keys of --json."""
     executions = translator.executions
     return {
@@ -38,13 +39,13 @@ def execution_facts(
 
 
 def file_facts(
-    file: FlowFile, translator: Translator, facts: dict[str, Any], rejection: str, from_ns: int
-) -> dict[str, Any]:
-    """Further keys. `facts` has `rejected` and the keys of execution_facts. `rejection` is the most
+    file: FlowFile, translator: Translator, facts: RowCounts, rejection: str, from_ns: int
+) -> FileFacts:
+    """Further keys. `rejection` is the most
     frequent reason, and users trade from `from_ns` on."""
     found = _rejection_warning(facts["rejected"], rejection), _share_warning(file, facts)
     return {
-        "orderbook": file.orderbook and str(file.orderbook),
+        "orderbook": str(file.orderbook) if file.orderbook else None,
         "time_zone": file.time_zone,
         "warnings": [*file_warnings(file, translator, from_ns), *filter(None, found)],
     }
@@ -117,7 +118,7 @@ def _lacks_orderbook(file: FlowFile) -> bool:
     return file.format_name == LobsterReader.format_name and file.orderbook is None
 
 
-def _share_warning(file: FlowFile, facts: dict[str, Any]) -> str:
+def _share_warning(file: FlowFile, facts: RowCounts) -> str:
     share, executions = facts["reproduced_share"], facts["executions"]
     if share is None or share >= LOW_SHARE:
         return ""
@@ -146,7 +147,7 @@ def _share_warning(file: FlowFile, facts: dict[str, Any]) -> str:
     return f"{found}. {remedy}"
 
 
-def table_values(facts: dict[str, Any]) -> dict[str, str]:
+def table_values(facts: ExecutionFacts) -> dict[str, str]:
     """The lines of these facts in the table of a result."""
     share = facts["reproduced_share"]
     values = {

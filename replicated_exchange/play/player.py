@@ -5,11 +5,12 @@ from __future__ import annotations
 import asyncio
 import math
 from collections.abc import Collection, Iterable, Iterator
-from typing import Any, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.tools.admin import NoQuorum
 from replicated_exchange.play.entries import Entry, FixEntry, Login, Obstacle, OuchEntry
+from replicated_exchange.play.facts import PlayerFacts
 from replicated_exchange.play.fidelity import execution_facts
 from replicated_exchange.play.market import PATIENCE_S, Market, python_share
 from replicated_exchange.play.requests import OF_OPERATOR, Action, Request
@@ -133,7 +134,7 @@ class Player:
         if self.sequencer.cancel_all():
             await self._send_all()
 
-    def facts(self) -> dict[str, Any]:
+    def facts(self) -> PlayerFacts:
         """The counts of the result, with the keys of --json."""
         sequencer, translator = self.sequencer, self.sequencer.translator
         rejections = sorted(sequencer.rejections.values(), key=lambda each: -each.count)

@@ -5,13 +5,14 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import signal
-from typing import Any, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from replicated_exchange.cluster.tools.admin import NoQuorum, Unreachable
 from replicated_exchange.exchange.terminal.output import first_lines, listed, say, warn
 from replicated_exchange.oms.price import format_price
 from replicated_exchange.play.display import progress
 from replicated_exchange.play.entries import Login, Obstacle
+from replicated_exchange.play.facts import PlayFacts
 from replicated_exchange.play.fidelity import file_facts, file_warnings
 from replicated_exchange.play.files import FlowFile
 from replicated_exchange.play.market import Market
@@ -36,7 +37,7 @@ class Plan(NamedTuple):
 class Outcome(NamedTuple):
     """The facts of --json, the error that ended the play early, and the warnings still to print."""
 
-    facts: dict[str, Any]
+    facts: PlayFacts
     error: Exception | None
     warnings: list[str]
 
@@ -58,24 +59,14 @@ async def run(
     """Play a file. Raises Obstacle, ConfigError, Unreachable and NoQuorum if it cannot start."""
     profiles, entry = survey.profiles, plan.wishes.entry
     player = Player(market, entry, logins, plan.pace)
-    facts: dict[str, Any] = {
-        "file": str(file.path),
-        "format": file.format_name,
-        "symbols": list(profiles),
-        "entry": entry,
-        "maker": logins[0].name,
-        "taker": logins[-1].name,
-        "added": missing,
-        "repriced": [],
-    }
-
+    repriced: list[str] = []
     warnings = file_warnings(file, survey.translator, plan.pace.from_ns)
 
     async def steps() -> None:
         if missing:
             await market.add({symbol: profiles[symbol] for symbol in missing})
             say(f"added {listed(missing)}")
-        facts["repriced"] = await _prepare(market, player, survey, logins)
+        repriced[:] = await _prepare(market, player, survey, logins)
         if file.orderbook:
             say(f"the price levels follow {file.orderbook}")
         for warning in warnings:  # before a play that may take hours
@@ -102,11 +93,21 @@ async def run(
         )
     if error is not None and not player.has_started:
         raise error
-    is_complete = error is None and not player.is_stopping
-    facts |= player.facts()
-    rejection = next((each["reason"] for each in facts["rejections"]), "")
-    facts |= file_facts(file, survey.translator, facts, rejection, plan.pace.from_ns)
-    facts["is_complete"] = is_complete
+    counts = player.facts()
+    rejection = next((each["reason"] for each in counts["rejections"]), "")
+    facts: PlayFacts = {
+        "file": str(file.path),
+        "format": file.format_name,
+        "symbols": list(profiles),
+        "entry": entry,
+        "maker": logins[0].name,
+        "taker": logins[-1].name,
+        "added": missing,
+        "repriced": repriced,
+        **counts,
+        **file_facts(file, survey.translator, counts, rejection, plan.pace.from_ns),
+        "is_complete": error is None and not player.is_stopping,
+    }
     return Outcome(facts, error, [each for each in facts["warnings"] if each not in warnings])
 
 

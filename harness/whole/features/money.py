@@ -18,7 +18,7 @@ from replicated_exchange.harness.whole.world import ACCOUNTS, Refused, World
 from replicated_exchange.oms import events as e
 from replicated_exchange.oms.accounts.limits import AccountType
 from replicated_exchange.oms.events import EventKind
-from replicated_exchange.oms.events.table import FILLS, decode
+from replicated_exchange.oms.events.table import decode
 
 
 class Books(Client):
@@ -63,8 +63,11 @@ def at_the_close(leader: Node, last_seq: int) -> Any:
     ledger, charged = leader.state.ledger, 0
     for batch in leader.events.read_from(last_seq):
         for seq, values in enumerate(batch.events, batch.first_event_seq):
-            if seq > last_seq and values[0] in (*FILLS, EventKind.EXECUTION_BUSTED):
-                charged += decode(values).fee * (1 if values[0] in FILLS else -1)
+            event = decode(values) if seq > last_seq else None
+            if isinstance(event, e.OrderExecuted | e.OrderExecutedAway):
+                charged += event.fee
+            elif isinstance(event, e.ExecutionBusted):
+                charged -= event.fee
     prices = {
         symbol: SimpleNamespace(mark=each.close, close=each.close)
         for symbol, each in ledger.securities.items()
@@ -108,7 +111,7 @@ async def _repeat_and_reverse(world: World) -> None:
 
 def _bookings(world: World) -> list[e.AccountBooked]:
     events = (decode(values) for *_, values in world.events)
-    return [each for each in events if type(each) is e.AccountBooked]
+    return [each for each in events if isinstance(each, e.AccountBooked)]
 
 
 @view

@@ -57,7 +57,7 @@ async def the_ledger(world: World) -> Rows:
     moved: Counter[tuple[str, str]] = Counter()
     for *_, values in world.events:
         event = decode(values)
-        if type(event) is e.AccountBooked:
+        if isinstance(event, e.AccountBooked):
             moved[event.account, ""] += event.amount
             moved[event.account, event.symbol] += event.quantity
         elif isinstance(event, e.OrderExecuted | e.OrderExecutedAway | e.ExecutionBusted):

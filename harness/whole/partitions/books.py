@@ -19,8 +19,8 @@ from replicated_exchange.harness.whole.features.money import at_the_close
 from replicated_exchange.harness.whole.holdings import MONEY
 from replicated_exchange.harness.whole.partitions.world import ACCOUNTS, Partition, Partitioned
 from replicated_exchange.oms.accounts.limits import AccountType
-from replicated_exchange.oms.events import BookingReason, EventKind
-from replicated_exchange.oms.events.table import decode
+from replicated_exchange.oms.events import AccountBooked, BookingReason, EventKind
+from replicated_exchange.oms.wire import read
 from replicated_exchange.protocols.event_positions import partition_of
 
 MEMBERS = {
@@ -30,7 +30,9 @@ MEMBERS = {
 
 
 def moves_in(events: Sequence[tuple[int, int, Any]]) -> list[Any]:
-    bookings = (decode(each) for *_, each in events if each[0] == EventKind.ACCOUNT_BOOKED)
+    bookings = (
+        read(AccountBooked, each) for *_, each in events if each[0] == EventKind.ACCOUNT_BOOKED
+    )
     return [each for each in bookings if each.reason == BookingReason.PARTITION_MOVE]
 
 

@@ -23,8 +23,8 @@ from replicated_exchange.harness.whole.partitions.books import moves_in
 from replicated_exchange.harness.whole.partitions.world import FUNDED, SYMBOLS, Partitioned
 from replicated_exchange.harness.whole.views import Gateway, MarketData
 from replicated_exchange.oms import events as e
-from replicated_exchange.oms.events import BookingReason, EventKind
-from replicated_exchange.oms.events.table import decode
+from replicated_exchange.oms.events import AccountBooked, BookingReason, EventKind
+from replicated_exchange.oms.wire import read
 from replicated_exchange.protocols.event_positions import partition_of
 
 _OF_EACH = (
@@ -134,7 +134,7 @@ def tally(world: Partitioned) -> Counter[str]:
             ends = ("another" if number else "home" for number in (part.number, move.reference))
             counts["cash moves: from {} to {}".format(*ends)] += 1
     booked = (x for *_, x in world.parts[0].events if x[0] == EventKind.ACCOUNT_BOOKED)
-    reasons = Counter(decode(each).reason for each in booked)
+    reasons = Counter(read(AccountBooked, each).reason for each in booked)
     counts["payouts: withdrawals"] = reasons[BookingReason.WITHDRAWAL]
     counts["payouts: transfers"] = reasons[BookingReason.TRANSFER] // 2
     return counts
