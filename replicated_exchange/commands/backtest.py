@@ -184,15 +184,16 @@ def register(cli: click.Group) -> None:
         seed_generators(settings.seed)  # all runs share the import of numpy
         seeds = range(settings.seed, settings.seed + runs)
         found = [in_new_process(partial(_summary, run, seed), f"seed {seed}") for seed in seeds]
-        named = found[0][0]
-        facts, parts = display.several_runs([row for _, row in found])
-        if named["flow"]:
+        named, flow, _ = found[0]
+        facts, parts = display.several_runs([row for *_, row in found])
+        if flow:
             title = f"recorded flow, seed {settings.seed}"
-            if zone := named["flow"]["time_zone"]:
+            if zone := flow["time_zone"]:
                 title += f"; its times and --from are {zone}"
-            parts += ["", Table.of_values(title, table_values(named["flow"]))]
-        report(named | facts, *_heading(named["strategy"], settings, runs), "", *parts)
-        _warn_about(named["flow"])
+            parts += ["", Table.of_values(title, table_values(flow))]
+        heading = _heading(named["strategy"], settings, runs)
+        report({**named, "flow": flow, **facts}, *heading, "", *parts)
+        _warn_about(flow)
 
 
 def _load_and_run(
