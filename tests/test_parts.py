@@ -53,7 +53,7 @@ def test_a_row_names_files_that_exist_and_says_when_ci_has_it(part):
     for pattern in (*part.subject, *(f"tests/{each}" for each in part.files)):
         assert any(ROOT.glob(pattern)), pattern
     assert part.ci in {"always", "changed", "never"}
-    assert bool(part.subject) == bool(part.passed) == (part.ci == "changed")
+    assert bool(part.subject) == (part.ci == "changed")
 
 
 def test_each_run_of_ci_has_the_parts_that_the_table_promises():
@@ -61,25 +61,50 @@ def test_each_run_of_ci_has_the_parts_that_the_table_promises():
     assert {"quick", *steps.split("+")} == {n for n, part in PARTS.items() if part.ci == "always"}
 
 
-@pytest.mark.slow
-def test_only_a_change_of_its_subject_brings_a_part_back(tmp_path):
-    def commit(*files):
-        for file in files:
-            (tmp_path / file).write_text(str(files))
-        for words in ("add -A", "-c user.name=a -c user.email=a@example.com commit -qm text"):
-            subprocess.run(["git", *words.split()], cwd=tmp_path, check=True)
-
+@pytest.fixture
+def checkout(tmp_path):
+    """Its part `sanitizers` runs the shell script `recipe`."""
     subprocess.run(["git", "init", "-q", tmp_path], check=True)
-    (tmp_path / "native").mkdir()
-    commit("native/a.c", "README.md")
-    commit("README.md")
-    part = PARTS["sanitizers"]._replace(passed="HEAD~")
-    assert not part.has_changed(tmp_path)
-    assert part._replace(passed="0" * 8).has_changed(tmp_path)
-    (tmp_path / "native" / "new.c").touch()
-    assert part.has_changed(tmp_path)
-    commit("native/new.c")
-    assert part.has_changed(tmp_path)
+    for folder in ("native", ".ci"):
+        (tmp_path / folder).mkdir()
+    files = {"native/a.c": "a", "README.md": "", ".gitignore": "*.so", "recipe": "true"}
+    files["Makefile"] = "part-sanitizers:\n\t@sh recipe $(ARGS)\n"
+    for name, text in files.items():
+        (tmp_path / name).write_text(text)
+    subprocess.run(["git", "add", "-A"], cwd=tmp_path, check=True)
+    return tmp_path
+
+
+@pytest.mark.parametrize(
+    ("edit", "comes_back"),
+    [
+        ("echo b > native/a.c", True),
+        ("touch native/new.c", True),
+        ("rm native/a.c", True),
+        ("mv native/a.c native/b.c", True),
+        ("echo '<<<<<<<' >> .ci/passed.json", True),
+        ("rm -rf .git; touch .git", True),
+        ("echo b > README.md; touch native/core.so native/a.c", False),
+        ("git -c user.name=a -c user.email=a@example.com commit -qm text", False),
+    ],
+)
+def test_only_a_change_of_its_files_brings_a_part_back(checkout, edit, comes_back):
+    part = PARTS["sanitizers"]
+    assert part.has_changed(checkout)
+    assert part.run(checkout) == 0
+    assert not part.has_changed(checkout)
+    subprocess.run(["sh", "-c", edit], cwd=checkout, check=True)
+    assert part.has_changed(checkout) == comes_back
+
+
+@pytest.mark.parametrize(
+    ("recipe", "code"), [("false", 2), ("echo b > native/a.c", 0), ('[ -n "$1" ]', 2)]
+)
+def test_a_failure_an_edit_meanwhile_or_a_selection_is_no_pass(checkout, monkeypatch, recipe, code):
+    monkeypatch.setenv("ARGS", "-k one_test")
+    (checkout / "recipe").write_text(recipe)
+    assert PARTS["sanitizers"].run(checkout) == code
+    assert PARTS["sanitizers"].has_changed(checkout)
 
 
 @pytest.mark.slow

@@ -3,12 +3,15 @@
     all       the names of all parts
     changed   the names of the parts whose subject has changed
     left-out  the parts that .ci/run does not have now, and why
+    run NAME  runs a part, and records in .ci/passed.json that it has passed
 
 Only the standard library is imported, so that any Python 3.11 can run this file.
 """
 
 from __future__ import annotations
 
+import hashlib
+import json
 import subprocess
 import sys
 import tomllib
@@ -19,6 +22,8 @@ from typing import NamedTuple
 
 ROOT = Path(__file__).resolve().parents[2]
 QUICK = "quick"
+RECORD = Path(".ci/passed.json")
+"""For each part that CI runs after a change: the hash of the files on which it has last passed."""
 
 
 class Part(NamedTuple):
@@ -29,7 +34,6 @@ class Part(NamedTuple):
     about: str
     files: Sequence[str] = ()
     subject: Sequence[str] = ()
-    passed: str = ""
 
     def looks_at(self, file: str) -> bool:
         """Whether it may take tests from a file, which is named from tests/ on."""
@@ -37,18 +41,45 @@ class Part(NamedTuple):
             return bool(self.needs)
         return any(fnmatch(file, each) or file.startswith(f"{each}/") for each in self.files)
 
-    def has_changed(self, checkout: Path = ROOT) -> bool:
-        """Changes that are not committed count. So does a copy that lacks the commit."""
+    def hash_of_files(self, checkout: Path = ROOT) -> str | None:
+        """Covers the names and contents of its tests and its subject, committed or not. None
+        outside a git checkout, where nothing says which files are only build products."""
         paths = [*self.subject, *(f"tests/{each}" for each in self.files)]
-        for words in (
-            ("diff", "--name-only", self.passed),
-            ("ls-files", "-o", "--exclude-standard"),
-        ):
-            line = ["git", *words, "--", *paths]
-            done = subprocess.run(line, cwd=checkout, capture_output=True, check=False)
-            if done.returncode or done.stdout:
-                return True
-        return False
+        line = ["git", "ls-files", "-z", "--cached", "--others", "--exclude-standard", "--", *paths]
+        listed = subprocess.run(line, cwd=checkout, capture_output=True, text=True, check=False)
+        if listed.returncode:
+            return None
+        digest = hashlib.sha256()
+        for name in sorted(set(listed.stdout.split("\0"))):
+            if (checkout / name).is_file():  # git also lists a file that has just been deleted
+                content = hashlib.sha256((checkout / name).read_bytes())
+                digest.update(f"{name}\0{content.hexdigest()}\0".encode())
+        return digest.hexdigest()
+
+    def has_changed(self, checkout: Path = ROOT) -> bool:
+        """Whether its files differ from those on which it has last passed."""
+        present = self.hash_of_files(checkout)
+        return present is None or present != _recorded(checkout).get(self.name)
+
+    def run(self, checkout: Path = ROOT) -> int:
+        """Run the whole part, and return the exit code. A pass is recorded for the files as they
+        were at the start, so an edit during the run brings the part back."""
+        tested = self.hash_of_files(checkout) if self.subject else None
+        # An inherited ARGS could select a few tests, which would then pass for all.
+        line = ["make", "--no-print-directory", f"part-{self.name}", *["ARGS="] * bool(tested)]
+        code = subprocess.run(line, cwd=checkout, check=False).returncode
+        if code == 0 and tested:
+            record = _recorded(checkout) | {self.name: tested}
+            (checkout / RECORD).write_text(json.dumps(record, indent=2, sort_keys=True) + "\n")
+        return code
+
+
+def _recorded(checkout: Path) -> dict[str, str]:
+    """A record that is missing or damaged, for example by a merge, proves no pass."""
+    try:
+        return dict(json.loads((checkout / RECORD).read_bytes()))
+    except (OSError, ValueError, TypeError):
+        return {}
 
 
 PARTS = {
@@ -76,7 +107,7 @@ def answer(question: str) -> list[str]:
     changed = [name for name, part in PARTS.items() if part.ci == "changed" and part.has_changed()]
     left_out = [
         f"make part-{name:<23} {part.about}"
-        + f" (unchanged since {part.passed})" * bool(part.passed)
+        + " (unchanged since it passed)" * bool(part.subject)
         for name, part in PARTS.items()
         if part.ci != "always" and name not in changed
     ]
@@ -84,4 +115,6 @@ def answer(question: str) -> list[str]:
 
 
 if __name__ == "__main__":
+    if sys.argv[1] == "run":
+        sys.exit(PARTS[sys.argv[2]].run())
     print(*answer(sys.argv[1]), sep="\n")
