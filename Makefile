@@ -34,13 +34,17 @@ check: $(VENV)/.dev  ## ruff, mypy --strict, warnings of cc, the layer rules
 	$(BIN)/mypy
 	@if command -v cc >/dev/null && $(BIN)/python -c '$(FIND_HEADERS)'; then set -x; \
 	  cc -std=gnu11 -fsyntax-only -Wall -Wextra -Werror -isystem $$($(BIN)/python -c '$(HEADERS)') -Inative/src native/src/*.c native/src/*/*.c; fi
-	$(PYTEST) -q tests/test_layers.py
+	$(PYTEST) -q tests/test_layers.py tests/test_positions.py
+
+hooks: $(VENV)/.hooks  ## let git run the quick checks at each commit
+	$(BIN)/pre-commit install
 
 test: $(VENV)/.test  ## the tests for each commit: minutes, and nothing else to install
 	$(PYTEST) $(WORKERS) --part quick $(ARGS)
 
 test-all:  ## all parts of tests/parts.toml: hours (one of them: make part-embedded)
-	@$(MAKE) --no-print-directory --keep-going -j1 $(addprefix part-,$(PARTS))
+	@failed=; for part in $(PARTS); do $(PYTHON) -P tests/support/parts.py run $$part || failed="$$failed $$part"; done; \
+	  [ -z "$$failed" ] || { echo "make: these parts have failed:$$failed" >&2; exit 2; }
 
 simulate: $(VENV)/.runtime  ## the cluster under simulated faults (SEEDS=2000, SEED=1)
 	$(BIN)/exchange dev simulate --seed $(SEED) --seeds $(SEEDS)

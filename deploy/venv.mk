@@ -74,6 +74,9 @@ $(VENV)/.interop: $(SOURCES) | $(BIN)/python
 $(VENV)/.audit: $(VENV)/.runtime
 	@$(call INSTALL_LISTED,["optional-dependencies"]["audit"]) && touch $@
 
+$(VENV)/.hooks: $(VENV)/.dev
+	@$(call INSTALL_LISTED,["optional-dependencies"]["hooks"]) && touch $@
+
 $(VENV)/.docs: pyproject.toml | $(BIN)/python
 	@$(call INSTALL_LISTED,["optional-dependencies"]["docs"]) && touch $@
 

@@ -106,8 +106,7 @@ def answer(question: str) -> list[str]:
         return [*PARTS]
     changed = [name for name, part in PARTS.items() if part.ci == "changed" and part.has_changed()]
     left_out = [
-        f"make part-{name:<23} {part.about}"
-        + " (unchanged since it passed)" * bool(part.subject)
+        f"make part-{name:<23} {part.about}" + " (unchanged since it passed)" * bool(part.subject)
         for name, part in PARTS.items()
         if part.ci != "always" and name not in changed
     ]

@@ -1,6 +1,6 @@
 """Finds the code that uses a command or an event by position, instead of by its fields' names.
 
-As a program, it prints these places of the given files and folders.
+As a program, it prints these places of the given files and folders, and fails if there are any.
 """
 
 from __future__ import annotations
@@ -13,6 +13,15 @@ from pathlib import Path
 
 from replicated_exchange.oms.commands.kinds import CommandKind
 from replicated_exchange.oms.events.kinds import EventKind
+
+CHECKED = ("oms", "gateway", "marketdata", "posttrade", "exchange", "replicated_exchange")
+"""`cluster` and `native` know no fields. The benchmarks of `harness` make their load as tuples."""
+CONVERTING = {
+    "oms/wire.py": "converts between tuples and records",
+    "oms/events/table.py": "has `decode`, which is a documented name",
+    "oms/trading/reports.py": "builds the events of each order, in half the time of a class",
+}
+"""The files that may know positions, and why."""
 
 _PLAIN_NAME = re.compile(r"(^|_)(command|event)$")
 _PLAIN_TYPE = re.compile(r"(\w+\.)?(Command|Event)( \| None)?")
@@ -102,12 +111,14 @@ def positions_in(source: str) -> list[tuple[int, str]]:
     return finder.found
 
 
-def _files(names: list[str]) -> Iterator[Path]:
-    for path in map(Path, names):
-        yield from sorted(path.rglob("*.py")) if path.is_dir() else [path]
+def places_in(*names: str, root: Path = Path()) -> Iterator[str]:
+    """The uses by position in files and folders, which are named from the root on."""
+    for path in (root / name for name in names):
+        for file in sorted(path.rglob("*.py")) if path.is_dir() else [path]:
+            name = file.relative_to(root)
+            if name.parts[0] in CHECKED and str(name) not in CONVERTING:
+                yield from (f"{name}:{n}: {what}" for n, what in positions_in(file.read_text()))
 
 
 if __name__ == "__main__":
-    for file in _files(sys.argv[1:]):
-        for line, what in positions_in(file.read_text()):
-            print(f"{file}:{line}: {what}")
+    sys.exit("\n".join(places_in(*sys.argv[1:])) or 0)
