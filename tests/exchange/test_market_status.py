@@ -11,6 +11,7 @@ from click.testing import CliRunner
 from replicated_exchange.cluster.tools import admin
 from replicated_exchange.exchange.cli import cli
 from replicated_exchange.exchange.folders.new_folder import write_exchange_folder
+from replicated_exchange.oms.commands import CommandKind
 from replicated_exchange.oms.queries.market_status import market_status
 from replicated_exchange.oms.state_machine import ExchangeStateMachine
 
@@ -27,7 +28,12 @@ def status(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
     """Runs the verb against a state machine."""
     path = write_exchange_folder(tmp_path / "x", changes={"trading_day.enabled": "true"})
     machine = ExchangeStateMachine()
-    load = (30, INSTRUMENTS, (("ACC1", "FIRM1", 999_999, 10**15),), (("CLIENT1", "ACC1"),))
+    load = (
+        CommandKind.LOAD_REFERENCE_DATA,
+        INSTRUMENTS,
+        (("ACC1", "FIRM1", 999_999, 10**15),),
+        (("CLIENT1", "ACC1"),),
+    )
     machine.apply(load, NOON_NS)
 
     async def market(*arguments: Any, **options: Any) -> dict[str, Any]:
@@ -46,7 +52,7 @@ def status(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
 
 
 def test_without_a_schedule_operators_lead(status):
-    title, *_ = status((31, "", 2, ""))
+    title, *_ = status((CommandKind.SET_TRADING_STATE, "", 2, ""))
     assert " ".join(title) == "no schedule: operators open and close the market"
 
 
@@ -66,7 +72,7 @@ def test_the_day_the_phase_and_what_comes_next(status):
 
 def test_what_has_traded_in_the_day(status):
     orders = [
-        (1, "CLIENT1", 1, "", name, "AAPL", side, 2, 0, quantity, price)
+        (CommandKind.ENTER_ORDER, "CLIENT1", 1, "", name, "AAPL", side, 2, 0, quantity, price)
         for name, side, quantity, price in (
             ("A", 1, 30, 101_0000),
             ("B", 2, 30, 101_0000),
@@ -74,7 +80,7 @@ def test_what_has_traded_in_the_day(status):
             ("D", 2, 10, 99_0000),
         )
     ]
-    rows = status((31, "", 2, ""), *orders)
+    rows = status((CommandKind.SET_TRADING_STATE, "", 2, ""), *orders)
     assert rows[-2:] == [
         ["AAPL", "trading", "99.00", "101.00", "99.00", "100.50", "40"],
         ["MSFT", "trading", "0"],
@@ -83,10 +89,14 @@ def test_what_has_traded_in_the_day(status):
 
 def test_each_instrument_and_what_its_auction_would_do(status):
     orders = [
-        (1, "CLIENT1", 1, "", name, "AAPL", side, 2, 0, quantity, 100_0000)
+        (CommandKind.ENTER_ORDER, "CLIENT1", 1, "", name, "AAPL", side, 2, 0, quantity, 100_0000)
         for name, side, quantity in (("A", 1, 30), ("B", 2, 50))
     ]
-    rows = status((31, "AAPL", 6, ""), *orders, (31, "MSFT", 1, "T1"))
+    rows = status(
+        (CommandKind.SET_TRADING_STATE, "AAPL", 6, ""),
+        *orders,
+        (CommandKind.SET_TRADING_STATE, "MSFT", 1, "T1"),
+    )
     assert rows[-2:] == [
         ["AAPL", "auction-call", "0", "100.00", "30", "-20"],
         ["MSFT", "halted", "T1", "held", "0"],

@@ -24,7 +24,7 @@ PHASES = (
     Phase(time(16), TradingState.CLOSED),
 )
 LOAD = (
-    30,
+    CommandKind.LOAD_REFERENCE_DATA,
     (("AAPL", 1, 100, 1, 100_0000, 1_000, 1_000),),
     (("ACC", "FIRM", 10_000, 10**15),),
     (("S1", "ACC"), ("S2", "ACC")),
@@ -83,7 +83,7 @@ class Exchange:
         return self.trading_state
 
     def open_session(self, session: str, gateway: str) -> None:
-        self.machine.apply((10, session, gateway, False, False), self.now_ns)
+        self.machine.apply((CommandKind.OPEN_SESSION, session, gateway, False, False), self.now_ns)
 
     @property
     def trading_state(self) -> str:
@@ -141,7 +141,7 @@ def test_the_call_waits_for_the_gateway_of_each_open_session(exchange):
     exchange.open_session("S2", "ouch-1")
     exchange.down_until("09:45:00")
     assert exchange.wait(130, "ouch-1") == "OPENING_AUCTION"
-    exchange.machine.apply((12, "fix-1"), exchange.now_ns)  # GatewayLost
+    exchange.machine.apply((CommandKind.GATEWAY_LOST, "fix-1"), exchange.now_ns)  # GatewayLost
     assert exchange.wait(120, "ouch-1") == "OPENING_AUCTION"
     assert exchange.wait(1, "ouch-1") == "TRADING"
 
@@ -227,9 +227,9 @@ def test_a_call_in_the_middle_of_the_day_is_made_up_for(exchange):
 
 def test_operators_win_over_a_call_that_goes_on(exchange):
     exchange.down_until("09:45:00")
-    exchange.machine.apply((31, "AAPL", 2, ""), exchange.now_ns)
+    exchange.machine.apply((CommandKind.SET_TRADING_STATE, "AAPL", 2, ""), exchange.now_ns)
     assert exchange.wait(300) == "TRADING"
-    exchange.machine.apply((32,), exchange.now_ns)
+    exchange.machine.apply((CommandKind.END_DAY,), exchange.now_ns)
     postponed = exchange.postponed
     assert exchange.wait(300) == "CLOSED"
     assert exchange.postponed == postponed

@@ -10,6 +10,7 @@ import pytest
 
 from replicated_exchange.exchange.service.outage import CallsAfterOutage
 from replicated_exchange.exchange.service.trading_day import Phase, TradingDays
+from replicated_exchange.oms.commands import CommandKind
 from replicated_exchange.oms.events import TradingState
 from replicated_exchange.oms.state.exchange_state import ExchangeState
 from replicated_exchange.oms.state_machine import ExchangeStateMachine
@@ -123,7 +124,15 @@ class Exchange:
 
     def __init__(self) -> None:
         self.machine = ExchangeStateMachine()
-        self.machine.apply((30, (("AAPL", 1, 100, 1, 100_0000, 1_000, 1_000),), (), ()), 1)
+        self.machine.apply(
+            (
+                CommandKind.LOAD_REFERENCE_DATA,
+                (("AAPL", 1, 100, 1, 100_0000, 1_000, 1_000),),
+                (),
+                (),
+            ),
+            1,
+        )
 
     def tick(self, now: str, calendar: TradingDays) -> list[int]:
         """Dates of the schedules that were sent."""
@@ -185,7 +194,7 @@ def test_a_changed_configuration_holds_from_the_next_day_that_has_not_begun():
 def test_a_day_that_an_operator_ended_does_not_come_again():
     exchange, calendar = Exchange(), days()
     exchange.tick("2026-03-02 15:00:00", calendar)
-    exchange.machine.apply((32,), ns("2026-03-02 15:00:01"))
+    exchange.machine.apply((CommandKind.END_DAY,), ns("2026-03-02 15:00:01"))
     assert exchange.tick("2026-03-02 15:00:02", calendar) == [20260303]
     assert exchange.trading_state == TradingState.CLOSED
     assert exchange.tick("2026-03-02 15:00:03", calendar) == []

@@ -12,18 +12,19 @@ from meatpy.itch50 import ITCH50MarketProcessor, ITCH50MessageReader
 
 from replicated_exchange.cluster.interface import AppliedBatch
 from replicated_exchange.marketdata.feed import ItchFeed
+from replicated_exchange.oms.commands import CommandKind
 from replicated_exchange.oms.state_machine import ExchangeStateMachine
 from replicated_exchange.protocols.binaryfile import frame
 
 pytestmark = pytest.mark.interop
 
 LOAD = (
-    30,
+    CommandKind.LOAD_REFERENCE_DATA,
     (("AAPL", 1, 100, 1, 100_0000, 1_000, 1_000),),
     (("ACC", "FIRM", 1_000, 10**12),),
     (("CLIENT", "ACC"),),
 )
-OPEN, END_DAY = (31, "", 2, ""), (32,)
+OPEN, END_DAY = (CommandKind.SET_TRADING_STATE, "", 2, ""), (32,)
 DAY, GOOD_TILL_CANCEL = 0, 1
 
 

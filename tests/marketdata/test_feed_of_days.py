@@ -14,6 +14,7 @@ from replicated_exchange.marketdata.depth import MarketDepth
 from replicated_exchange.marketdata.feed import ItchFeed
 from replicated_exchange.marketdata.glimpse import snapshot_messages
 from replicated_exchange.marketdata.tools.validator import StreamValidator
+from replicated_exchange.oms.commands import CommandKind
 from replicated_exchange.oms.events import TradingState
 from replicated_exchange.oms.state_machine import ExchangeStateMachine
 from replicated_exchange.oms.version import RULES, RULES_VERSION
@@ -74,18 +75,30 @@ class Stream:
 
 def enter(name: str, side: int, quantity: int, price: int, tif: int = 0) -> tuple:
     kind = 2 if price else 1
-    return (1, "CLIENT1", 1, "", name, "AAPL", side, kind, tif, quantity, price)
+    return (
+        CommandKind.ENTER_ORDER,
+        "CLIENT1",
+        1,
+        "",
+        name,
+        "AAPL",
+        side,
+        kind,
+        tif,
+        quantity,
+        price,
+    )
 
 
 def a_day(stream: Stream, number: int, *, halt: bool = False) -> None:
     """All phases of a day an hour each, with orders for and in each of them."""
     start_ns = START_NS + number * DAY_NS
     phases = tuple((start_ns + hour * HOUR_NS, int(state)) for state, hour in PHASES)
-    stream.apply((33, 20260105 + number, phases), start_ns - HOUR_NS)
+    stream.apply((CommandKind.SCHEDULE_TRADING_DAY, 20260105 + number, phases), start_ns - HOUR_NS)
     for hour in range(7):
         now_ns = start_ns + hour * HOUR_NS
         for second in range(3):
-            stream.apply((20,), now_ns + second * SECOND_NS)
+            stream.apply((CommandKind.CLOCK_TICK,), now_ns + second * SECOND_NS)
         orders = [
             enter(f"{number}.{hour}.1", 1, 30, 100_0000),
             enter(f"{number}.{hour}.2", 2, 20, 99_9000),
@@ -95,11 +108,11 @@ def a_day(stream: Stream, number: int, *, halt: bool = False) -> None:
         for place, order in enumerate(orders, 4):
             stream.apply(order, now_ns + place * SECOND_NS)
         if halt and hour == 2:
-            stream.apply((31, "AAPL", 1, "T1"), now_ns + 10 * SECOND_NS)
-            stream.apply((20,), now_ns + 11 * SECOND_NS)
-            stream.apply((31, "AAPL", 6, ""), now_ns + 12 * SECOND_NS)
-            stream.apply((20,), now_ns + 13 * SECOND_NS)
-            stream.apply((34, "AAPL", ""), now_ns + 14 * SECOND_NS)
+            stream.apply((CommandKind.SET_TRADING_STATE, "AAPL", 1, "T1"), now_ns + 10 * SECOND_NS)
+            stream.apply((CommandKind.CLOCK_TICK,), now_ns + 11 * SECOND_NS)
+            stream.apply((CommandKind.SET_TRADING_STATE, "AAPL", 6, ""), now_ns + 12 * SECOND_NS)
+            stream.apply((CommandKind.CLOCK_TICK,), now_ns + 13 * SECOND_NS)
+            stream.apply((CommandKind.RESUME_TRADING, "AAPL", ""), now_ns + 14 * SECOND_NS)
 
 
 def test_three_days_on_one_stream_contradict_nothing():
@@ -124,7 +137,10 @@ def test_orders_can_be_canceled_and_expire_in_the_night():
     night_ns = START_NS + 10 * HOUR_NS
     before = stream.depth.order_count
     resting = next(iter(stream.machine.state.sessions["CLIENT1"].open_orders.values()))
-    stream.apply((3, "CLIENT1", 9, "C1", resting.cl_ord_id, "AAPL", resting.side), night_ns)
+    stream.apply(
+        (CommandKind.CANCEL_ORDER, "CLIENT1", 9, "C1", resting.cl_ord_id, "AAPL", resting.side),
+        night_ns,
+    )
     assert stream.depth.order_count == before - 1
     a_day(stream, 1)
     assert stream.finish() == []
@@ -158,7 +174,7 @@ def test_each_day_names_the_instruments_again_and_says_that_they_do_not_trade_ye
     stream.apply(LOAD, START_NS - 2 * HOUR_NS)
     a_day(stream, 0)
     count = len(stream.messages)
-    stream.apply((31, "MSFT", 3, ""), START_NS + 20 * HOUR_NS)
+    stream.apply((CommandKind.SET_TRADING_STATE, "MSFT", 3, ""), START_NS + 20 * HOUR_NS)
     kinds = b"".join(message[:1] for message in stream.messages[count:])
     orders = stream.depth.order_count
     assert orders > 3
@@ -192,7 +208,7 @@ def test_who_comes_while_a_day_names_its_orders_gets_each_of_them_once():
     stream.apply(LOAD, START_NS - 2 * HOUR_NS)
     a_day(stream, 0)
     night = len(stream.messages)
-    stream.apply((31, "", 3, ""), START_NS + 20 * HOUR_NS)
+    stream.apply((CommandKind.SET_TRADING_STATE, "", 3, ""), START_NS + 20 * HOUR_NS)
     assert stream.depth.order_count > 3
     for count in range(night, len(stream.messages)):
         before, newcomer = MarketDepth(), MarketDepth()

@@ -88,8 +88,12 @@ def test_carried_orders_are_added_once_and_the_night_changes_only_the_books(mark
     market.order(BUY, 50, 98)
     busted = market.trade(7, 100)
     end_day(market, f"{MONDAY} 16:00")
-    market.apply((3, "CLIENT1", 50, "C1", kept[0], "AAPL", BUY), f"{MONDAY} 20:00")
-    market.apply((3, "CLIENT1", 51, "C2", kept[1], "AAPL", BUY), f"{TUESDAY} 03:00")
+    market.apply(
+        (CommandKind.CANCEL_ORDER, "CLIENT1", 50, "C1", kept[0], "AAPL", BUY), f"{MONDAY} 20:00"
+    )
+    market.apply(
+        (CommandKind.CANCEL_ORDER, "CLIENT1", 51, "C2", kept[1], "AAPL", BUY), f"{TUESDAY} 03:00"
+    )
     bust(market, busted, f"{TUESDAY} 04:00")
     market.state(TradingState.TRADING, f"{WEDNESDAY} 09:30")
     history.follow(market.batches, per_write=1)

@@ -240,7 +240,7 @@ def test_facts_that_arrive_late_meet_the_trades_since(seed):
 def test_an_instrument_has_no_message_before_its_directory_since_rules_5(version, types):
     machine, feed = ExchangeStateMachine(), ItchFeed()
     machine.state.rules = RULES[version]
-    load = (30, (("AAPL", 1, 100, 1, 100_0000, 1_000, 1_000),), (), ())
+    load = (Kind.LOAD_REFERENCE_DATA, (("AAPL", 1, 100, 1, 100_0000, 1_000, 1_000),), (), ())
     for command in (load, OPEN, END_DAY, NEWCO, state(TradingState.HALTED, "NEWCO")):
         batch = AppliedBatch(0, 0, 1, 0, machine.apply(command, 1), rules=version)
         messages = feed.messages(batch)

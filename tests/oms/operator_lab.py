@@ -82,7 +82,9 @@ class Operators:
         """LONG buys 100 AAPL from SHORT. Return the match number."""
         for session, side in (("S", 2), ("L", 1)):
             name = f"O{self.now_ns}"
-            events = self.do(1, session, 0, "", name, "AAPL", side, 2, 0, 100, price)
+            events = self.do(
+                CommandKind.ENTER_ORDER, session, 0, "", name, "AAPL", side, 2, 0, 100, price
+            )
         assert any(event[0] == EventKind.ORDER_EXECUTED for event in events)
         return self.state.match_numbers.last
 

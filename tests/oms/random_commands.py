@@ -25,7 +25,7 @@ WITH_ROWS = (30, 33, 35, 45, 46, 48, 51)
 """Commands with tables, which no program fills with nonsense."""
 GATEWAY_REFUSALS = (*range(21, 29), 30, 31)
 LOAD = (30, INSTRUMENTS, ACCOUNTS, SESSIONS)
-OPEN_MARKET = (31, "", 2, "")
+OPEN_MARKET = (CommandKind.SET_TRADING_STATE, "", 2, "")
 
 WEIGHTS = {
     **{1: 100, 2: 80, 3: 25, 4: 10},

@@ -9,6 +9,7 @@ from random_commands import RandomCommands, timed_commands
 from small_runs import account_steps, small_bounds, small_oracle  # noqa: F401  fixtures
 from support.twins import python_only
 
+from replicated_exchange.oms.commands import CommandKind
 from replicated_exchange.oms.events import AdjustmentCause, CancelReason, EventKind
 from replicated_exchange.oms.events.table import decode
 from replicated_exchange.oms.linked_orders import Link, LinkRole
@@ -82,7 +83,7 @@ class CrowdedLists(CountedLists):
         return 48, ((account, "AAPL", shares, shares * self._price("AAPL")),)
 
     def _command_31(self) -> tuple:
-        return 31, "AAPL", self._random.choice((2, 2, 2, 6)), ""
+        return CommandKind.SET_TRADING_STATE, "AAPL", self._random.choice((2, 2, 2, 6)), ""
 
 
 def script_of(seed: int, count: int, is_crowded: bool = False) -> list[tuple[int, tuple]]:

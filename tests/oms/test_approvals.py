@@ -204,7 +204,7 @@ def test_only_a_weaker_protection_of_quotes_waits(exchange, protection, waits):
 def test_smaller_orders_hold_at_once_for_the_sessions_of_the_account(exchange):
     exchange.agree(*OPEN)
     exchange.act("ann", Kind.CHANGE_ACCOUNTS, (("LONG", 10, None),))
-    (refused,) = exchange.do(1, "L", 1, "", "A", "AAPL", 1, 2, 0, 11, 100_0000)
+    (refused,) = exchange.do(Kind.ENTER_ORDER, "L", 1, "", "A", "AAPL", 1, 2, 0, 11, 100_0000)
     assert refused[16:19] == (RejectReason.QUANTITY_TOO_LARGE, 11, 10)
 
 
@@ -296,10 +296,10 @@ def test_an_approval_does_not_undo_a_stop_by_the_exchange(exchange):
     exchange.agree(*OPEN)
     exchange.act("ann", Kind.PROTECT_QUOTES, "LONG", "", (10**9, 10, 0, 0))
     of_account = (Kind.SET_STATUS, int(Scope.ACCOUNT), "LONG", "")
-    exchange.do(1, "L", 0, "", "B", "AAPL", 1, 2, 0, 100, 100_0000)
+    exchange.do(Kind.ENTER_ORDER, "L", 0, "", "B", "AAPL", 1, 2, 0, 100, 100_0000)
     exchange.act("ann", *of_account, int(Status.SUSPENDED))
     number = exchange.act("ann", *of_account, int(Status.ACTIVE)).change
-    exchange.do(1, "S", 0, "", "A", "AAPL", 2, 2, 0, 100, 100_0000)
+    exchange.do(Kind.ENTER_ORDER, "S", 0, "", "A", "AAPL", 2, 2, 0, 100, 100_0000)
     assert "status of account LONG has become halted" in exchange.approve("bob", number).problem
 
 

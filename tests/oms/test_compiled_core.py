@@ -21,6 +21,7 @@ from replicated_exchange.matching.order_book import OrderBook
 from replicated_exchange.matching.order_pool import OrderPool
 from replicated_exchange.matching.types import BUY, SELL
 from replicated_exchange.native.events import PackedEvents
+from replicated_exchange.oms.commands import CommandKind
 from replicated_exchange.oms.state import sessions, trades
 from replicated_exchange.oms.state.compact import CompactNames
 from replicated_exchange.oms.state.compact_books import CompactBook, CompactOrderSet, CompactPool
@@ -40,16 +41,28 @@ from replicated_exchange.oms.version import (
 pytestmark = pytest.mark.skipif(not native.IS_COMPILED, reason=native.WHY_NOT)
 
 LOAD = (
-    30,
+    CommandKind.LOAD_REFERENCE_DATA,
     (("AAPL", 1, 1, 1, 100_0000, 9_000, 2**32 - 1),),
     (("A", "F", 2**32 - 1, 2**63 - 1),),
     (("S", "A"),),
 )
-OPEN = (31, "", 2, "")
+OPEN = (CommandKind.SET_TRADING_STATE, "", 2, "")
 
 
 def order(number, side, quantity, price):
-    return (1, "S", number, "", f"N{number}", "AAPL", side, 2, 0, quantity, price)
+    return (
+        CommandKind.ENTER_ORDER,
+        "S",
+        number,
+        "",
+        f"N{number}",
+        "AAPL",
+        side,
+        2,
+        0,
+        quantity,
+        price,
+    )
 
 
 def applied(machine, commands):
@@ -127,9 +140,23 @@ def test_a_request_may_name_the_order_id(base):
     twins = Twins()
     twins.count_from(base)
     twins.apply_all([LOAD, OPEN], 1)
-    replace = (2, "S", 2, "R", "N1", "AAPL", 1, 2, 0, 50, 98_0000, None, str(base + 1))
+    replace = (
+        CommandKind.REPLACE_ORDER,
+        "S",
+        2,
+        "R",
+        "N1",
+        "AAPL",
+        1,
+        2,
+        0,
+        50,
+        98_0000,
+        None,
+        str(base + 1),
+    )
     ids = "1" if base else "2", f"0{base + 1}", str(base + 1)
-    cancels = [(3, "S", 3, f"C{said}", "R", "AAPL", 1, said) for said in ids]
+    cancels = [(CommandKind.CANCEL_ORDER, "S", 3, f"C{said}", "R", "AAPL", 1, said) for said in ids]
     events = twins.apply_all([order(1, 1, 100, 99_0000), replace, *cancels], 2)
     assert [event[0] for event in events] == [1, 30, 4, 33, 6, 6, 3, 32]
     assert twins.compiled.python_commands == 2 + 2, "the opening, and the two refusals"
@@ -138,10 +165,10 @@ def test_a_request_may_name_the_order_id(base):
 def test_sums_beyond_64_bits():
     twins = Twins()
     dear = (30, (("AAPL", 1, 1, 1, 199_999_9900, 9_000, 2**32 - 1),), *LOAD[2:])
-    twins.apply_all([dear, (45, 1, ()), OPEN], 1)
+    twins.apply_all([dear, (CommandKind.START_LEDGER, 1, ()), OPEN], 1)
     for day in range(3):
         orders = [order(10 * day + n, 1 + n % 2, 10**9, 199_999_9900) for n in range(1, 3)]
-        twins.apply_all([*orders, (32,), OPEN], 2)
+        twins.apply_all([*orders, (CommandKind.END_DAY,), OPEN], 2)
     position = twins.compiled.state.ledger.accounts["A"].positions["AAPL"]
     for each in (twins.reference, twins.compiled):
         each.state.ledger.accounts["A"].pay(-(2**63) - 5)
@@ -205,7 +232,15 @@ def test_a_pool_of_hidden_orders_finds_prices_and_numbers_as_the_reference_does(
 def test_names_stay_known_while_their_index_splits_and_are_freed_in_steps():
     """At this size some shards have split twice, and the others once."""
     machine = ExchangeStateMachine()
-    machine.apply((30, (("AAPL", 1, 100, 1, 100, 1_000, 1),), (("A", "", 1, 1),), (("S", "A"),)), 1)
+    machine.apply(
+        (
+            CommandKind.LOAD_REFERENCE_DATA,
+            (("AAPL", 1, 100, 1, 100, 1_000, 1),),
+            (("A", "", 1, 1),),
+            (("S", "A"),),
+        ),
+        1,
+    )
     store, names = machine.state.store, [f"{number:030}" for number in range(196_000)]
     assert all(store.use_name(0, name) for name in names)
     assert not any(store.use_name(0, name) for name in names)

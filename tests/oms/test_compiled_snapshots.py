@@ -49,7 +49,19 @@ def either(request):
 
 
 def enter(name, side=1, price=PRICE, terms=(), session="S", order_type=2, tif=0):
-    command = (1, session, 1, "", name, "AAPL", side, order_type, tif, 100, price)
+    command = (
+        CommandKind.ENTER_ORDER,
+        session,
+        1,
+        "",
+        name,
+        "AAPL",
+        side,
+        order_type,
+        tif,
+        100,
+        price,
+    )
     return (*command, tuple(terms)) if terms else command
 
 

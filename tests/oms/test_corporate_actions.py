@@ -40,10 +40,10 @@ class Shareholders(Driver):
     def __init__(self):
         super().__init__(twins=False, check=Check.SNAPSHOT)
         self.load(INSTRUMENTS, ACCOUNTS, SESSIONS)
-        self.do(45, 0, (("LONG", 3, MILLION), ("SHORT", 3, MILLION)))
+        self.do(CommandKind.START_LEDGER, 0, (("LONG", 3, MILLION), ("SHORT", 3, MILLION)))
 
     def account(self, session):
-        (event,) = self.do(53, session, 1, "")
+        (event,) = self.do(CommandKind.QUERY_ACCOUNT, session, 1, "")
         return AccountReported(*event)
 
     def shares(self, session):
@@ -81,9 +81,9 @@ def test_a_merger_gives_other_shares_and_pays_parts_of_them(exchange):
     assert exchange.shares("S") == {"INTC": -50}
     assert exchange.account("L").cash == MILLION + 101 * 85_0000 + 30_0000 // 2
     assert exchange.account("S").cash == MILLION - 101 * 85_0000 - 30_0000 // 2
-    exchange.do(31, "", 2, "")
+    exchange.do(CommandKind.SET_TRADING_STATE, "", 2, "")
     assert exchange.machine.state.listings["AAPL"].trading_state == TradingState.HALTED
-    refused = exchange.do(1, "L", 1, "", "A", "AAPL", 1, 2, 0, 1, 100_0000)[0]
+    refused = exchange.do(CommandKind.ENTER_ORDER, "L", 1, "", "A", "AAPL", 1, 2, 0, 1, 100_0000)[0]
     assert refused[0] == EventKind.ORDER_REJECTED, "nobody can buy what there is no more"
 
 
@@ -123,7 +123,7 @@ def test_an_action_that_makes_no_sense_changes_nothing(
 
 
 def test_nothing_is_converted_while_it_trades(exchange):
-    exchange.do(31, "", 2, "")
+    exchange.do(CommandKind.SET_TRADING_STATE, "", 2, "")
     (event,) = convert(exchange, "", 0, 1, 1_0000, True)
     assert event[2] == (
         "AAPL must be closed: wait for the end of the day, or type `exchange market close AAPL` "
@@ -132,16 +132,22 @@ def test_nothing_is_converted_while_it_trades(exchange):
 
 
 def test_another_tick_cancels_the_orders_that_may_be_off_the_grid(exchange):
-    exchange.do(31, "", 2, "")
-    exchange.do(1, "L", 1, "", "A", "AAPL", 1, 2, 1, 5, 99_0100)
-    exchange.do(31, "", 0, "")
+    exchange.do(CommandKind.SET_TRADING_STATE, "", 2, "")
+    exchange.do(CommandKind.ENTER_ORDER, "L", 1, "", "A", "AAPL", 1, 2, 1, 5, 99_0100)
+    exchange.do(CommandKind.SET_TRADING_STATE, "", 0, "")
     row = ("AAPL", 500, 10, 2_000, 500)
     events = exchange.do(*ChangeInstruments(CommandKind.CHANGE_INSTRUMENTS, (row,)))
     (canceled,) = (OrderCanceled(*e) for e in events if e[0] == EventKind.ORDER_CANCELED)
     assert canceled.reason == CancelReason.CORPORATE_ACTION
-    exchange.do(31, "", 2, "")
-    assert exchange.do(1, "L", 1, "", "B", "AAPL", 1, 2, 0, 10, 99_0100)[0][16] == 11
-    assert exchange.do(1, "L", 1, "", "C", "AAPL", 1, 2, 0, 10, 99_0500)[0][0] == 1
+    exchange.do(CommandKind.SET_TRADING_STATE, "", 2, "")
+    assert (
+        exchange.do(CommandKind.ENTER_ORDER, "L", 1, "", "B", "AAPL", 1, 2, 0, 10, 99_0100)[0][16]
+        == 11
+    )
+    assert (
+        exchange.do(CommandKind.ENTER_ORDER, "L", 1, "", "C", "AAPL", 1, 2, 0, 10, 99_0500)[0][0]
+        == 1
+    )
 
 
 def results(exchange, session="L"):

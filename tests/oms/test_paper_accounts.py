@@ -33,7 +33,9 @@ class Site(Operators):
             self.do(Kind.SET_MAX_RESETS, 2)
 
     def order(self, side, quantity, price=100_0000, session=f"web-{ANN}"):
-        self.do(1, session, 0, "", f"O{self.now_ns}", "AAPL", side, 2, 0, quantity, price)
+        self.do(
+            Kind.ENTER_ORDER, session, 0, "", f"O{self.now_ns}", "AAPL", side, 2, 0, quantity, price
+        )
 
     def buy(self, quantity=10):
         self.order(SELL, quantity, session="S")

@@ -6,6 +6,7 @@ import re
 
 import pytest
 
+from replicated_exchange.oms.commands import CommandKind
 from replicated_exchange.oms.events import EventKind
 from replicated_exchange.oms.handlers.market import clock_is_due
 from replicated_exchange.oms.state.price_protection import WINDOW_ROWS, PriceProtection, luld_band
@@ -20,7 +21,7 @@ from replicated_exchange.oms.trading import price_protection
 from replicated_exchange.protocols.itch50_messages import HALT_REASONS
 
 LOAD = (
-    30,
+    CommandKind.LOAD_REFERENCE_DATA,
     (("AAPL", 1, 100, 1, 100_0000, 1_000, 10_000),),
     (("ACC1", "FIRM", 10_000, 2**62),),
     (("S1", "ACC1"), ("S2", "ACC1")),
@@ -55,7 +56,9 @@ def test_what_is_wrong_with_rules_is_said_and_changes_nothing(rules, rows, probl
     machine = ExchangeStateMachine()
     machine.apply(LOAD, 1)
     before = machine.state_hash()
-    assert machine.apply((40, rules, rows), 1) == [(EventKind.COMMAND_REFUSED, "", said)]
+    assert machine.apply((CommandKind.SET_PROTECTION, rules, rows), 1) == [
+        (EventKind.COMMAND_REFUSED, "", said)
+    ]
     assert machine.state_hash() == before
 
 
@@ -91,10 +94,12 @@ def test_memory_of_prices_is_bounded_and_passes_with_the_window():
 def test_the_clock_ticks_for_a_protection_when_something_is_due_and_only_then():
     machine = ExchangeStateMachine()
     machine.apply(LOAD, 1)
-    machine.apply((40, tuple(NO_PROTECTION), (ROW,)), 1)
-    machine.apply((31, "", 2, ""), 1)
+    machine.apply((CommandKind.SET_PROTECTION, tuple(NO_PROTECTION), (ROW,)), 1)
+    machine.apply((CommandKind.SET_TRADING_STATE, "", 2, ""), 1)
     ticked, now_ns = [], 0
-    machine.apply((1, "S1", 1, "", "A1", "AAPL", 1, 2, 0, 10, 105_0000), SECOND_NS)
+    machine.apply(
+        (CommandKind.ENTER_ORDER, "S1", 1, "", "A1", "AAPL", 1, 2, 0, 10, 105_0000), SECOND_NS
+    )
     for second in range(1, 600):
         now_ns = second * SECOND_NS
         is_due = clock_is_due(machine.state, now_ns)
@@ -102,7 +107,7 @@ def test_the_clock_ticks_for_a_protection_when_something_is_due_and_only_then():
         assert clock_is_due(machine.state, now_ns) == is_due
         assert machine.state_hash() == before, "who asks changes nothing"
         if is_due:
-            events = machine.apply((20,), now_ns)
+            events = machine.apply((CommandKind.CLOCK_TICK,), now_ns)
             ticked += [(second, EventKind(event[0]).name) for event in events]
     actions = [second for second, name in ticked if name == "TRADING_ACTION"]
     assert actions == [16, 316, 376], "pause, call, auction"
@@ -122,7 +127,9 @@ def test_the_reasons_of_halts_are_codes_of_itch():
 def test_a_band_that_equals_the_collar_is_told():
     machine = ExchangeStateMachine()
     machine.apply(LOAD, 1)
-    (event,) = machine.apply((40, tuple(NO_PROTECTION), (("AAPL", 1_000, 0, 0),)), 2)
+    (event,) = machine.apply(
+        (CommandKind.SET_PROTECTION, tuple(NO_PROTECTION), (("AAPL", 1_000, 0, 0),)), 2
+    )
     assert event == (EventKind.PRICE_BAND_SET, "", 1, "AAPL", 100_0000, 90_0000, 110_0000)
 
 
@@ -137,7 +144,7 @@ def test_rules_that_are_tuples_a_thousand_deep_are_wrong_like_any_others():
         ((*NO_PROTECTION[1:], deep), ()),
         (tuple(NO_PROTECTION), (("AAPL", deep, 0, 0),)),
     ):
-        (refused,) = machine.apply((40, rules, rows), 2)
+        (refused,) = machine.apply((CommandKind.SET_PROTECTION, rules, rows), 2)
         assert refused[0] == EventKind.COMMAND_REFUSED
 
 
@@ -149,12 +156,15 @@ def test_a_breaker_trips_to_the_cent_where_its_level_is(price, level):
     machine = ExchangeStateMachine()
     instruments = (("INDEX", 1, 100, 1, 5346_5600, 9_000, 1_000),)
     accounts = (("A", "A", 1_000, 10**12), ("B", "B", 1_000, 10**12))
-    machine.apply((30, instruments, accounts, (("BUYER", "A"), ("SELLER", "B"))), 1)
+    machine.apply(
+        (CommandKind.LOAD_REFERENCE_DATA, instruments, accounts, (("BUYER", "A"), ("SELLER", "B"))),
+        1,
+    )
     rules = NO_PROTECTION._replace(breaker_level_1=1, breaker_level_2=1_300, breaker_level_3=2_000)
-    machine.apply((40, tuple(rules), (("INDEX", 0, 0, 1),)), 2)
-    machine.apply((31, "", 2, ""), 3)
+    machine.apply((CommandKind.SET_PROTECTION, tuple(rules), (("INDEX", 0, 0, 1),)), 2)
+    machine.apply((CommandKind.SET_TRADING_STATE, "", 2, ""), 3)
     machine.state.breaker_level = 1  # it has tripped before
-    machine.apply((1, "BUYER", 1, "A", "b", "INDEX", 1, 2, 0, 1, price), 4)
-    machine.apply((1, "SELLER", 1, "B", "s", "INDEX", 2, 2, 0, 1, price), 5)
-    tripped = [event[2] for event in machine.apply((20,), 6) if event[0] == 62]
+    machine.apply((CommandKind.ENTER_ORDER, "BUYER", 1, "A", "b", "INDEX", 1, 2, 0, 1, price), 4)
+    machine.apply((CommandKind.ENTER_ORDER, "SELLER", 1, "B", "s", "INDEX", 2, 2, 0, 1, price), 5)
+    tripped = [event[2] for event in machine.apply((CommandKind.CLOCK_TICK,), 6) if event[0] == 62]
     assert tripped == [level] * (level > 0)

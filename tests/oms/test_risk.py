@@ -10,6 +10,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from replicated_exchange.oms.commands import CommandKind
 from replicated_exchange.oms.events import RejectReason, TradingState
 from replicated_exchange.oms.price import HIGHEST_PRICE
 from replicated_exchange.oms.state.exchange_state import ExchangeState
@@ -322,9 +323,17 @@ def test_no_event_holds_what_a_stop_price_that_is_none_would_be_worth():
     machine = ExchangeStateMachine()
     most = 2**32 - 1
     instruments = (("AAPL", 1, 100, 1, 100_0000, 1_000, most),)
-    machine.apply((30, instruments, (("ACC1", "FIRM", most, 10**15),), (("S1", "ACC1"),)), 1)
-    machine.apply((31, "", 2, ""), 2)
-    order = (1, "S1", 1, "", "A1", "AAPL", 1, 3, 1, most, 0, (2**64 - 1,))
+    machine.apply(
+        (
+            CommandKind.LOAD_REFERENCE_DATA,
+            instruments,
+            (("ACC1", "FIRM", most, 10**15),),
+            (("S1", "ACC1"),),
+        ),
+        1,
+    )
+    machine.apply((CommandKind.SET_TRADING_STATE, "", 2, ""), 2)
+    order = (CommandKind.ENTER_ORDER, "S1", 1, "", "A1", "AAPL", 1, 3, 1, most, 0, (2**64 - 1,))
     (event,) = machine.apply(order, 3)
     assert max(value for value in event if isinstance(value, int)) < 2**64
 

@@ -16,10 +16,20 @@ def test_auctions_are_indicated_in_each_second_since_rules_4():
     for version in (3, 4):
         machine = ExchangeStateMachine()
         machine.state.rules = RULES[version]
-        machine.apply((30, (("AAPL", 1, 100, 1, 100_0000, 1_000, 1_000),), (), ()), 1)
-        machine.apply((31, "", 6, ""), 2)
+        machine.apply(
+            (
+                CommandKind.LOAD_REFERENCE_DATA,
+                (("AAPL", 1, 100, 1, 100_0000, 1_000, 1_000),),
+                (),
+                (),
+            ),
+            1,
+        )
+        machine.apply((CommandKind.SET_TRADING_STATE, "", 6, ""), 2)
         ticks_ns = (1_003_000_000, 2_001_000_000, 3_000_000_000)
-        indicated[version] = [len(machine.apply((20,), now_ns)) for now_ns in ticks_ns]
+        indicated[version] = [
+            len(machine.apply((CommandKind.CLOCK_TICK,), now_ns)) for now_ns in ticks_ns
+        ]
     assert indicated == {3: [1, 0, 1], 4: [1, 1, 1]}
 
 
@@ -31,11 +41,23 @@ def test_a_replace_by_the_executed_shares_fills_the_order_since_rules_4():
         machine.state.rules = RULES[version]
         sessions = (("BUYER", "A"), ("SELLER", "B"))
         accounts = tuple((name, name, 1_000, 10**12) for _, name in sessions)
-        machine.apply((30, (("AAPL", 1, 100, 1, 100_0000, 1_000, 1_000),), accounts, sessions), 1)
-        machine.apply((31, "", 2, ""), 2)
-        machine.apply((1, "BUYER", 1, "A", "a", "AAPL", 1, 2, 0, 100, 100_0000), 3)
-        machine.apply((1, "SELLER", 1, "B", "b", "AAPL", 2, 2, 0, 40, 100_0000), 4)
-        change = (2, "BUYER", 2, "c", "a", "AAPL", 1, 2, 0, 30, 100_0000)
+        machine.apply(
+            (
+                CommandKind.LOAD_REFERENCE_DATA,
+                (("AAPL", 1, 100, 1, 100_0000, 1_000, 1_000),),
+                accounts,
+                sessions,
+            ),
+            1,
+        )
+        machine.apply((CommandKind.SET_TRADING_STATE, "", 2, ""), 2)
+        machine.apply(
+            (CommandKind.ENTER_ORDER, "BUYER", 1, "A", "a", "AAPL", 1, 2, 0, 100, 100_0000), 3
+        )
+        machine.apply(
+            (CommandKind.ENTER_ORDER, "SELLER", 1, "B", "b", "AAPL", 2, 2, 0, 40, 100_0000), 4
+        )
+        change = (CommandKind.REPLACE_ORDER, "BUYER", 2, "c", "a", "AAPL", 1, 2, 0, 30, 100_0000)
         (answer, _) = machine.apply(change, 5)
         answers[version] = (answer[0], answer[9], answer[11], answer[14])
     canceled, replaced = (3, 100, 40, 4), (4, 40, 40, 2)  # kind, quantity, cum_qty, ord_status
@@ -50,12 +72,16 @@ def test_a_mass_cancel_takes_one_kind_of_sale_and_the_orders_without_a_group_sin
             machine = ExchangeStateMachine()
             machine.state.rules = RULES[version]
             market = ((("AAPL", 1, 100, 1, 100_0000, 1_000, 1_000),), (("A", "", 1_000, 10**12),))
-            machine.apply((30, *market, (("SELLER", "A"),)), 1)
-            machine.apply((31, "", 2, ""), 2)
+            machine.apply((CommandKind.LOAD_REFERENCE_DATA, *market, (("SELLER", "A"),)), 1)
+            machine.apply((CommandKind.SET_TRADING_STATE, "", 2, ""), 2)
             for number, side, group in ((1, 2, 0), (2, 5, 7)):
                 order = ("AAPL", side, 2, 0, 10, 101_0000, group)
-                machine.apply((5, "SELLER", 0, number, *order, 0, "", b""), 3)
-            (answer, *_) = machine.apply((9, "SELLER", 0, 3, "", *choice, -1, 0, "", b""), 4)
+                machine.apply(
+                    (CommandKind.ENTER_NUMBERED_ORDER, "SELLER", 0, number, *order, 0, "", b""), 3
+                )
+            (answer, *_) = machine.apply(
+                (CommandKind.MASS_CANCEL, "SELLER", 0, 3, "", *choice, -1, 0, "", b""), 4
+            )
             canceled[version, name] = answer[5]
     assert canceled == {(3, "sales"): 2, (3, "group 0"): 2, (4, "sales"): 1, (4, "group 0"): 1}
 
@@ -66,10 +92,24 @@ def test_a_replace_may_omit_the_time_in_force_since_rules_5():
         machine = ExchangeStateMachine()
         machine.state.rules = RULES[version]
         market = ((("AAPL", 1, 100, 1, 100_0000, 1_000, 1_000),), (("A", "", 1_000, 10**12),))
-        machine.apply((30, *market, (("BUYER", "A"),)), 1)
-        machine.apply((31, "", 2, ""), 2)
-        machine.apply((1, "BUYER", 1, "A", "a", "AAPL", 1, 2, 1, 100, 100_0000), 3)
-        change = (2, "BUYER", 2, "b", "a", "AAPL", 1, 2, SAME_TIME_IN_FORCE, 30, 100_0000)
+        machine.apply((CommandKind.LOAD_REFERENCE_DATA, *market, (("BUYER", "A"),)), 1)
+        machine.apply((CommandKind.SET_TRADING_STATE, "", 2, ""), 2)
+        machine.apply(
+            (CommandKind.ENTER_ORDER, "BUYER", 1, "A", "a", "AAPL", 1, 2, 1, 100, 100_0000), 3
+        )
+        change = (
+            CommandKind.REPLACE_ORDER,
+            "BUYER",
+            2,
+            "b",
+            "a",
+            "AAPL",
+            1,
+            2,
+            SAME_TIME_IN_FORCE,
+            30,
+            100_0000,
+        )
         answers[version] = decode(machine.apply(change, 4)[0])
     assert answers[4].reason == RejectReason.ORDER_MISMATCH
     assert (answers[5].time_in_force, answers[5].quantity) == (1, 30)
@@ -82,13 +122,28 @@ def test_a_breaker_does_not_trip_a_tick_above_its_level_since_rules_4():
         machine = ExchangeStateMachine()
         machine.state.rules = RULES[version]
         market = ((("AAPL", 1, 1, 1, 1000_0000, 1_000, 1_000),), (("A", "", 1_000, 10**12),))
-        machine.apply((30, *market, (("BOTH", "A"),)), 1)
+        machine.apply((CommandKind.LOAD_REFERENCE_DATA, *market, (("BOTH", "A"),)), 1)
         rules = (300, 15, 300, 60, 0, 0, 700, 1_300, 2_000, 900, 21_300)
-        machine.apply((40, rules, (("AAPL", 0, 0, 1),)), 2)
-        machine.apply((31, "", 2, ""), 3)
+        machine.apply((CommandKind.SET_PROTECTION, rules, (("AAPL", 0, 0, 1),)), 2)
+        machine.apply((CommandKind.SET_TRADING_STATE, "", 2, ""), 3)
         for side in (1, 2):
-            machine.apply((1, "BOTH", side, "A", str(side), "AAPL", side, 2, 0, 1, 930_0001), 4)
-        kinds = [event[0] for event in machine.apply((20,), 5)]
+            machine.apply(
+                (
+                    CommandKind.ENTER_ORDER,
+                    "BOTH",
+                    side,
+                    "A",
+                    str(side),
+                    "AAPL",
+                    side,
+                    2,
+                    0,
+                    1,
+                    930_0001,
+                ),
+                4,
+            )
+        kinds = [event[0] for event in machine.apply((CommandKind.CLOCK_TICK,), 5)]
         trips[version] = EventKind.CIRCUIT_BREAKER_TRIPPED in kinds
     assert trips == {3: True, 4: False}
 
@@ -99,11 +154,11 @@ def test_an_odd_lot_closes_a_position_since_rules_5():
         machine = ExchangeStateMachine()
         machine.state.rules = RULES[version]
         market = ((("AAPL", 1, 100, 10, 100_0000, 1_000, 1_000),), (("A", "", 1_000, 10**12),))
-        machine.apply((30, *market, (("SELLER", "A"),)), 1)
-        machine.apply((45, 10**9, (("A", 1, 0),)), 2)
-        machine.apply((48, (("A", "AAPL", 5, 500_0000),)), 3)
-        machine.apply((31, "", 2, ""), 4)
-        sale = (1, "SELLER", 1, "A", "a", "AAPL", 2, 2, 0, 5, 100_0000)
+        machine.apply((CommandKind.LOAD_REFERENCE_DATA, *market, (("SELLER", "A"),)), 1)
+        machine.apply((CommandKind.START_LEDGER, 10**9, (("A", 1, 0),)), 2)
+        machine.apply((CommandKind.ADJUST_POSITIONS, (("A", "AAPL", 5, 500_0000),)), 3)
+        machine.apply((CommandKind.SET_TRADING_STATE, "", 2, ""), 4)
+        sale = (CommandKind.ENTER_ORDER, "SELLER", 1, "A", "a", "AAPL", 2, 2, 0, 5, 100_0000)
         answers[version] = machine.apply(sale, 5)[0][0]
     assert answers == {4: EventKind.ORDER_REJECTED, 5: EventKind.ORDER_ACCEPTED}
 

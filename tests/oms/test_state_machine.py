@@ -21,7 +21,7 @@ from replicated_exchange.oms.version import RULES
 
 
 def enter(name: str, side: int = 1, session: str = "S1", quantity: int = 10) -> tuple:
-    return (1, session, 1, "", name, "AAPL", side, 2, 0, quantity, 100_0000)
+    return (CommandKind.ENTER_ORDER, session, 1, "", name, "AAPL", side, 2, 0, quantity, 100_0000)
 
 
 def kinds(events) -> list[EventKind]:
@@ -77,17 +77,17 @@ def test_a_command_with_named_fields_means_the_same_as_a_plain_one():
 
 def test_time_never_runs_backwards():
     machine = open_exchange()
-    machine.apply((20,), 100)
-    machine.apply((20,), 50)
+    machine.apply((CommandKind.CLOCK_TICK,), 100)
+    machine.apply((CommandKind.CLOCK_TICK,), 50)
     assert machine.last_time_ns == 100
-    machine.apply((20,), 101)
+    machine.apply((CommandKind.CLOCK_TICK,), 101)
     assert machine.last_time_ns == 101
 
 
 def test_the_time_is_part_of_the_state():
     early, late = open_exchange(), open_exchange()
-    early.apply((20,), 100)
-    late.apply((20,), 200)
+    early.apply((CommandKind.CLOCK_TICK,), 100)
+    late.apply((CommandKind.CLOCK_TICK,), 200)
     assert early.state_hash() != late.state_hash()
 
 
@@ -170,13 +170,17 @@ def test_no_value_in_a_command_about_accounts_stops_an_exchange_that_counts(kind
 def test_reference_data_is_loaded_once():
     machine = open_exchange()
     before = list(machine.snapshot_parts())
-    assert machine.apply((30, (), (("ACC9", "FIRM", 1, 1),), ()), 2) == []
+    assert (
+        machine.apply((CommandKind.LOAD_REFERENCE_DATA, (), (("ACC9", "FIRM", 1, 1),), ()), 2) == []
+    )
     assert list(machine.snapshot_parts()) == before
 
 
 def test_reference_data_that_is_wrong_stops_the_node():
     with pytest.raises(AssertionError, match="account ACC9 is unknown"):
-        ExchangeStateMachine().apply((30, (), (), (("S1", "ACC9"),)), 1)
+        ExchangeStateMachine().apply(
+            (CommandKind.LOAD_REFERENCE_DATA, (), (), (("S1", "ACC9"),)), 1
+        )
 
 
 def test_reference_data_may_be_lists():
@@ -189,7 +193,9 @@ def test_reference_data_may_be_lists():
 def test_an_unknown_trading_state_changes_nothing():
     machine = open_exchange()
     before = list(machine.snapshot_parts())
-    assert kinds(machine.apply((31, "AAPL", 17, "oops"), 2)) == [EventKind.COMMAND_REFUSED]
+    assert kinds(machine.apply((CommandKind.SET_TRADING_STATE, "AAPL", 17, "oops"), 2)) == [
+        EventKind.COMMAND_REFUSED
+    ]
     assert list(machine.snapshot_parts()) == before
 
 
@@ -204,7 +210,9 @@ def test_an_order_keeps_its_id_when_a_replace_changes_its_number():
     machine = open_exchange()
     machine.apply(enter("A1"), 3)
     machine.apply(enter("A2"), 3)
-    replaced = machine.apply((2, "S1", 1, "A3", "A1", "AAPL", 1, 2, 0, 20, 100_0000), 3)[0]
+    replaced = machine.apply(
+        (CommandKind.REPLACE_ORDER, "S1", 1, "A3", "A1", "AAPL", 1, 2, 0, 20, 100_0000), 3
+    )[0]
     assert (replaced[3], replaced[15]) == (1, 3)
     assert machine.apply(enter("A4"), 3)[0][3] == 4
 
@@ -212,7 +220,7 @@ def test_an_order_keeps_its_id_when_a_replace_changes_its_number():
 def test_a_replace_that_keeps_its_place_takes_no_number():
     machine = open_exchange()
     machine.apply(enter("A1"), 3)
-    machine.apply((2, "S1", 1, "A2", "A1", "AAPL", 1, 2, 0, 5, 100_0000), 3)
+    machine.apply((CommandKind.REPLACE_ORDER, "S1", 1, "A2", "A1", "AAPL", 1, 2, 0, 5, 100_0000), 3)
     assert machine.apply(enter("A3"), 3)[0][3] == 2
 
 
@@ -237,7 +245,7 @@ def test_a_short_sale_shows_as_a_sale_on_the_feed():
 def test_the_last_message_number_is_the_highest_not_the_latest():
     machine = open_exchange()
     for number in (3, 7, 5):
-        machine.apply((4, "S1", number, "A1", "AAPL", 1), 3)
+        machine.apply((CommandKind.QUERY_ORDER, "S1", number, "A1", "AAPL", 1), 3)
     assert machine.apply(SAMPLES[10], 3) == [(10, "S1", "GW1", 7)]
 
 
@@ -251,8 +259,8 @@ def test_every_command_with_a_message_number_counts(kind):
 
 def test_an_empty_gateway_name_does_not_close_a_session_that_nobody_holds():
     machine = open_exchange()
-    assert machine.apply((11, "S1", ""), 3) == []
-    assert machine.apply((12, ""), 3) == []
+    assert machine.apply((CommandKind.CLOSE_SESSION, "S1", ""), 3) == []
+    assert machine.apply((CommandKind.GATEWAY_LOST, ""), 3) == []
 
 
 GTD = 6
@@ -260,7 +268,7 @@ GTD = 6
 
 def enter_until(name: str, expire_time_ns: int) -> tuple:
     terms = (0, 0, 0, 0, 0, 0, 0, 0, 0, 0, expire_time_ns)
-    return (1, "S1", 1, "", name, "AAPL", 1, 2, GTD, 10, 99_0000, terms)
+    return (CommandKind.ENTER_ORDER, "S1", 1, "", name, "AAPL", 1, 2, GTD, 10, 99_0000, terms)
 
 
 @pytest.mark.slow
@@ -269,10 +277,10 @@ def test_orders_good_till_a_far_day_that_are_gone_fill_no_memory():
     machine.apply(enter_until("STAYS", 9_000), 3)
     for number in range(5_000):
         machine.apply(enter_until(f"A{number}", 10**18), 3)
-        machine.apply((3, "S1", 1, f"C{number}", f"A{number}", "AAPL", 1), 3)
+        machine.apply((CommandKind.CANCEL_ORDER, "S1", 1, f"C{number}", f"A{number}", "AAPL", 1), 3)
     assert len(machine.state.expiries) == 1
     machine.check_invariants()
-    events = machine.apply((20,), 9_000)
+    events = machine.apply((CommandKind.CLOCK_TICK,), 9_000)
     assert [event[2] for event in events if event[0] == EventKind.ORDER_CANCELED] == ["STAYS"]
 
 
@@ -293,23 +301,25 @@ class TestClosedOrders:
             machine.apply(enter(f"S{number}", side=2, session="S3"), 3)
         for number in range(5):
             machine.apply(enter(f"C{number}", session="S2"), 3)
-            machine.apply((3, "S2", 1, f"X{number}", f"C{number}", "AAPL", 1), 3)
+            machine.apply(
+                (CommandKind.CANCEL_ORDER, "S2", 1, f"X{number}", f"C{number}", "AAPL", 1), 3
+            )
         machine.check_invariants()
         return machine
 
     def test_a_remembered_order_can_be_asked_for(self, machine):
         for session, name, status in (("S1", "F2", OrdStatus.FILLED), ("S2", "C4", 4)):
-            (event,) = machine.apply((4, session, 1, name, "AAPL", 1), 3)
+            (event,) = machine.apply((CommandKind.QUERY_ORDER, session, 1, name, "AAPL", 1), 3)
             assert event[3] > 0
             assert event[14] == status
 
     def test_a_forgotten_order_cannot_be_described(self, machine):
-        (event,) = machine.apply((4, "S1", 1, "F1", "AAPL", 1), 3)
+        (event,) = machine.apply((CommandKind.QUERY_ORDER, "S1", 1, "F1", "AAPL", 1), 3)
         assert (event[3], event[14]) == (0, OrdStatus.REJECTED)
 
     @pytest.mark.parametrize(("session", "name", "status"), [("S1", "F0", 2), ("S2", "C0", 4)])
     def test_a_cancel_of_a_forgotten_order_is_still_too_late(self, machine, session, name, status):
-        (event,) = machine.apply((3, session, 1, "X9", name, "AAPL", 1), 3)
+        (event,) = machine.apply((CommandKind.CANCEL_ORDER, session, 1, "X9", name, "AAPL", 1), 3)
         assert kinds([event]) == [EventKind.CANCEL_REJECTED]
         assert event[4:8] == (0, "", "AAPL", status)
         assert event[9:11] == (RejectReason.TOO_LATE, status)
@@ -322,8 +332,8 @@ class TestClosedOrders:
         restored = ExchangeStateMachine.restore(machine.snapshot_parts())
         for name in ("F0", "F1", "F2", "F3", "F4", "S0", "nobody"):
             for command in (
-                (4, "S1", 1, name, "AAPL", 1),
-                (3, "S1", 1, f"Y{name}", name, "AAPL", 1),
+                (CommandKind.QUERY_ORDER, "S1", 1, name, "AAPL", 1),
+                (CommandKind.CANCEL_ORDER, "S1", 1, f"Y{name}", name, "AAPL", 1),
             ):
                 assert restored.apply(command, 3) == machine.apply(command, 3)
 
@@ -339,7 +349,7 @@ class TestSnapshot:
         machine = open_exchange()
         named = command_module.EnterOrder(CommandKind.ENTER_ORDER, *SAMPLES[1][1:])
         machine.apply(named, 3)
-        machine.apply((31, "INTC", 1, "T1"), 3)
+        machine.apply((CommandKind.SET_TRADING_STATE, "INTC", 1, "T1"), 3)
 
         def types(value) -> set[type]:
             if type(value) is tuple:
@@ -367,7 +377,7 @@ class TestSnapshot:
     def test_parts_that_are_missing_or_wrong_are_refused_in_words(self):
         machine = open_exchange()
         machine.apply(enter("A1"), 3)
-        machine.apply((3, "S1", 1, "A2", "A1", "AAPL", 1), 3)
+        machine.apply((CommandKind.CANCEL_ORDER, "S1", 1, "A2", "A1", "AAPL", 1), 3)
         machine.apply(enter("A3"), 3)
         parts = list(machine.snapshot_parts())
         for count in range(len(parts)):
@@ -383,7 +393,7 @@ class TestSnapshot:
     def test_a_name_without_its_order_is_refused_in_words(self):
         machine = open_exchange()
         machine.apply(enter("A1"), 3)
-        machine.apply((3, "S1", 1, "A2", "A1", "AAPL", 1), 3)
+        machine.apply((CommandKind.CANCEL_ORDER, "S1", 1, "A2", "A1", "AAPL", 1), 3)
         parts = list(machine.snapshot_parts())
         wrong = [(part[0], b"\1\1") if part[1:] == (b"\1\0",) else part for part in parts]
         with pytest.raises(ValueError, match="1 names have no order"):
@@ -455,7 +465,7 @@ class TestSnapshot:
         machines = open_exchange(), open_exchange()
         for machine in machines:
             machine.apply(enter("A1"), 3)
-            machine.apply((3, "S1", 1, "A2", "A1", "AAPL", 1), 3)
+            machine.apply((CommandKind.CANCEL_ORDER, "S1", 1, "A2", "A1", "AAPL", 1), 3)
         names = machines[1].state.sessions["S1"].names
         assert list(names) == ["A1", "A2"]
         assert list(names.targets()) == [OrdStatus.CANCELED, 0]
@@ -530,7 +540,9 @@ def test_no_wrong_fact_of_a_busted_trade_stops_the_exchange(counts):
             row = (
                 ("AAPL", value, value, value, 1, 1, 1) if type(value) is int else (value, *[1] * 6)
             )
-            events = machine.apply((42, (wrong, sides[1]), (row,), "erroneous"), 5)
+            events = machine.apply(
+                (CommandKind.BUST_TRADES, (wrong, sides[1]), (row,), "erroneous"), 5
+            )
             assert all(-(2**63) <= n < 2**64 for event in events for n in event if type(n) is int)
             machine.check_invariants()
             machine.state_hash()
@@ -557,6 +569,9 @@ def test_a_bust_takes_no_shares_off_an_order_that_a_wrong_bust_has_emptied():
         (1, owner, "", order_id, "", *order, order_id, 2, 10, 100_0000, 1)
         for owner, order_id in (("S1", 3), ("S2", 4))
     ]
-    assert kinds(machine.apply((42, of_trade_2, (), "as trade 1"), 4))[0] == EventKind.TRADE_BUSTED
-    assert kinds(machine.apply((41, 2, "again"), 5)) == [EventKind.BUST_REFUSED]
+    assert (
+        kinds(machine.apply((CommandKind.BUST_TRADES, of_trade_2, (), "as trade 1"), 4))[0]
+        == EventKind.TRADE_BUSTED
+    )
+    assert kinds(machine.apply((CommandKind.BUST_TRADE, 2, "again"), 5)) == [EventKind.BUST_REFUSED]
     assert len(machine.state_hash()) == 64

@@ -185,7 +185,7 @@ def test_an_older_exchange_states_its_opening_balances_once(monkeypatch):
     assert {event[0] for event in service.apply(old, 1)} <= {20, 22, 82}
     service = ExchangeService.restore(service.snapshot_parts())
     service.state.rules = RULES[5]
-    log = service.apply([(47, "A", 1_0000)], 2)
+    log = service.apply([(Kind.ADJUST_CASH, "A", 1_0000)], 2)
     opening = service.due_commands(3)
     pieces = [service.apply(opening, 3)]
     while command := service.continuation():

@@ -34,7 +34,7 @@ def test_the_first_user_of_an_account_can_trade_at_once() -> None:
         0,
         (("ann", "ACC1", 2, 1, "hash", (("K1", DIGEST),)),),
     )
-    order = (1, "web-ACC1", 0, "", "first", "AAPL", 1, 2, 0, 10, 1_000_000)
+    order = (CommandKind.ENTER_ORDER, "web-ACC1", 0, "", "first", "AAPL", 1, 2, 0, 10, 1_000_000)
     (accepted, added) = exchange.apply(order, 4)
     assert accepted[:3] == (EventKind.ORDER_ACCEPTED, "web-ACC1", "first")
     assert added[0] == EventKind.BOOK_ADDED

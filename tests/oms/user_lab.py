@@ -12,7 +12,7 @@ from replicated_exchange.oms.events import EventKind
 from replicated_exchange.oms.state_machine import ExchangeStateMachine
 
 LOAD = (
-    30,
+    CommandKind.LOAD_REFERENCE_DATA,
     (("AAPL", 1, 100, 1, 1_000_000, 1_000, 1_000),),
     (("ACC1", "FIRM1", 1_000, 10**12), ("ACC2", "FIRM1", 1_000, 10**12)),
     (("S1", "ACC1"),),
@@ -23,7 +23,7 @@ DIGEST = bytes(32)
 def machine() -> ExchangeStateMachine:
     made = ExchangeStateMachine()
     made.apply(LOAD, 1)
-    made.apply((31, "", 2, ""), 2)
+    made.apply((CommandKind.SET_TRADING_STATE, "", 2, ""), 2)
     return made
 
 

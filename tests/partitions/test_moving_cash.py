@@ -80,10 +80,39 @@ def test_a_waiting_order_uses_its_rate_allowance_once():
 
 LEG = "", "NVDA"
 WAITING = {
-    "numbered": (5, "ANN", 0, 7, "NVDA", BUY, 2, 0, 80, 99 * UNIT, 0, 0, "", b""),
-    "stop": (1, "ANN", 9, "", "S", "NVDA", BUY, 4, 0, 70, 110 * UNIT, (105 * UNIT,)),
-    "notional": (181, "ANN", 9, "N", "NVDA", BUY, 2, 0, 8_000 * UNIT, 99 * UNIT, None, b"", 0),
-    "replace": (2, "ANN", 9, "R", "1", "NVDA", BUY, 2, 0, 80, 99 * UNIT),
+    "numbered": (
+        Kind.ENTER_NUMBERED_ORDER,
+        "ANN",
+        0,
+        7,
+        "NVDA",
+        BUY,
+        2,
+        0,
+        80,
+        99 * UNIT,
+        0,
+        0,
+        "",
+        b"",
+    ),
+    "stop": (Kind.ENTER_ORDER, "ANN", 9, "", "S", "NVDA", BUY, 4, 0, 70, 110 * UNIT, (105 * UNIT,)),
+    "notional": (
+        Kind.ENTER_NOTIONAL_ORDER,
+        "ANN",
+        9,
+        "N",
+        "NVDA",
+        BUY,
+        2,
+        0,
+        8_000 * UNIT,
+        99 * UNIT,
+        None,
+        b"",
+        0,
+    ),
+    "replace": (Kind.REPLACE_ORDER, "ANN", 9, "R", "1", "NVDA", BUY, 2, 0, 80, 99 * UNIT),
     "numbered replace": (6, "ANN", 0, 1, 7, 0, 80, 99 * UNIT, 2, 0, "", b""),
     "bracket": (
         *(180, "ANN", 9, "L", 1),
@@ -103,7 +132,25 @@ def test_each_kind_of_request_waits_once_and_is_answered_as_on_one_exchange(requ
     for count in (1, 2):
         exchange = Partitioned({"ANN": ("cash", 10_000)}, count)
         number = exchange.partition_of("NVDA")
-        exchange.apply(number, (5, "ANN", 0, 1, "NVDA", BUY, 2, 0, 1, 99 * UNIT, 0, 0, "", b""))
+        exchange.apply(
+            number,
+            (
+                Kind.ENTER_NUMBERED_ORDER,
+                "ANN",
+                0,
+                1,
+                "NVDA",
+                BUY,
+                2,
+                0,
+                1,
+                99 * UNIT,
+                0,
+                0,
+                "",
+                b"",
+            ),
+        )
         exchange.relay()
         first = len(exchange.logs[number])
         exchange.apply(number, WAITING[request_name])

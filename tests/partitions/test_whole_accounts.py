@@ -210,7 +210,7 @@ def test_an_operator_learns_why_home_cannot_settle():
 def stop_market(count, kind, cash):
     """ANN's stop in NVDA holds 110 a share, and `trigger` makes it need 119."""
     market = Market(count, kind, cash, 1_000, BOB=("house", 10**6))
-    market.apply(1, (1, "ANN", 9, "", "S", "NVDA", BUY, 3, 0, 100, 0, (110 * UNIT,)))
+    market.apply(1, (Kind.ENTER_ORDER, "ANN", 9, "", "S", "NVDA", BUY, 3, 0, 100, 0, (110 * UNIT,)))
     market.relay()
     market.trade("BOB", "NVDA", BUY, 100, 109)
     market.order("MM", "NVDA", SELL, 100, 119)
@@ -261,7 +261,7 @@ def test_a_returning_partition_trusts_only_the_figures_that_it_has_read(is_relea
 def test_a_stop_that_closes_a_position_needs_no_other_partition():
     market = Market(2, "margin", 5_000, 1_000, BOB=("house", 10**6))
     market.buy("NVDA", 100, side=SHORT)
-    market.apply(1, (1, "ANN", 9, "", "S", "NVDA", BUY, 3, 0, 100, 0, (105 * UNIT,)))
+    market.apply(1, (Kind.ENTER_ORDER, "ANN", 9, "", "S", "NVDA", BUY, 3, 0, 100, 0, (105 * UNIT,)))
     market.order("MM", "NVDA", SELL, 100, 109)
     market.wait(6, [])
     assert (market.shares("NVDA"), trigger(market, 105)) == (-100, 0)
@@ -343,7 +343,9 @@ def test_two_partitions_do_not_both_use_the_credit_that_only_the_whole_account_h
 def test_a_triggered_stop_pays_with_the_cash_of_another_partition(count, kind, cash, bought):
     market = Market(count, kind, cash, 1_000, BOB=("house", 10**6))
     number = market.partition_of("NVDA")
-    market.apply(number, (1, "ANN", 9, "", "S", "NVDA", BUY, 3, 0, 100, 0, (110 * UNIT,)))
+    market.apply(
+        number, (Kind.ENTER_ORDER, "ANN", 9, "", "S", "NVDA", BUY, 3, 0, 100, 0, (110 * UNIT,))
+    )
     market.relay()
     market.trade("BOB", "NVDA", BUY, 100, 109)
     market.order("MM", "NVDA", SELL, 100, 115)

@@ -11,6 +11,7 @@ from replicated_exchange.cluster.interface import AppliedBatch
 from replicated_exchange.cluster.reader import Position, ReadBatch
 from replicated_exchange.marketdata.feed import ItchFeed
 from replicated_exchange.marketdata.feed_orders import new_orders
+from replicated_exchange.oms.commands import CommandKind
 from replicated_exchange.oms.state_machine import ExchangeStateMachine
 from replicated_exchange.posttrade.history.database import reading
 from replicated_exchange.posttrade.history.export import export
@@ -25,7 +26,12 @@ INSTRUMENTS = (
     ("AAPL", 1, 100, 1, 100_0000, 1_000, 999_999),
     ("MSFT", 2, 100, 1, 50_0000, 1_000, 999_999),
 )
-LOAD = (30, INSTRUMENTS, (("ACC1", "FIRM1", 999_999, 10**15),), (("CLIENT1", "ACC1"),))
+LOAD = (
+    CommandKind.LOAD_REFERENCE_DATA,
+    INSTRUMENTS,
+    (("ACC1", "FIRM1", 999_999, 10**15),),
+    (("CLIENT1", "ACC1"),),
+)
 BUY, SELL, GTC = 1, 2, 1
 
 
@@ -60,7 +66,7 @@ class Market:
         self._orders += 1
         name = f"order{self._orders}"
         terms = (symbol, side, 2, tif, quantity, round(price * 10_000))
-        self.apply((1, "CLIENT1", self._orders, "", name, *terms), when)
+        self.apply((CommandKind.ENTER_ORDER, "CLIENT1", self._orders, "", name, *terms), when)
         return name
 
     def trade(self, quantity, price, when=None, symbol="AAPL"):
@@ -70,7 +76,7 @@ class Market:
         return self.machine.state.match_numbers.last
 
     def state(self, state, when=None, symbol=""):
-        self.apply((31, symbol, int(state), ""), when)
+        self.apply((CommandKind.SET_TRADING_STATE, symbol, int(state), ""), when)
 
 
 class History:

@@ -13,6 +13,7 @@ from support.fake_cluster import START_NS
 from replicated_exchange import native
 from replicated_exchange.gateway.ouch.translate import translate
 from replicated_exchange.oms.attribution import Attribution, attribution_of
+from replicated_exchange.oms.commands import CommandKind
 from replicated_exchange.oms.events import EventKind
 from replicated_exchange.oms.events.schema import as_json, json_schema
 from replicated_exchange.oms.events.table import decode
@@ -111,8 +112,10 @@ def test_the_parties_have_a_limit(tmp_path):
 def test_the_capacity_of_an_ouch_order_is_recorded(code, name):
     machine = ExchangeStateMachine()
     listed = (("AAPL", 1, 100, 1, 100_0000, 1_000, 1_000),)
-    machine.apply((30, listed, (("A", "F", 1_000, 10**12),), (("U", "A"),)), 1)
-    machine.apply((31, "", 2, ""), 2)
+    machine.apply(
+        (CommandKind.LOAD_REFERENCE_DATA, listed, (("A", "F", 1_000, 10**12),), (("U", "A"),)), 1
+    )
+    machine.apply((CommandKind.SET_TRADING_STATE, "", 2, ""), 2)
     message = ouch50.encode(EnterOrder(1, "B", 100, "AAPL", 99_0000, "0", "Y", code, "N", "N", ""))
     accepted = as_json(machine.apply(translate(message, "U", ""), 3)[0])
     assert (accepted["type"], accepted["capacity"]) == ("OrderAccepted", name)

@@ -19,6 +19,7 @@ from replicated_exchange.cluster.reader import Extent, ReadBatch
 from replicated_exchange.cluster.storage.event_store import Record
 from replicated_exchange.exchange.records.posttrade_status import post_trade_lines
 from replicated_exchange.oms.calendar import Calendar
+from replicated_exchange.oms.commands import CommandKind
 from replicated_exchange.oms.events import EventKind, Occasion
 from replicated_exchange.posttrade.archive import archiver as archiving
 from replicated_exchange.posttrade.archive.draft import Draft, completed, upload
@@ -29,7 +30,13 @@ from replicated_exchange.posttrade.archive.verify import Verifier
 from replicated_exchange.posttrade.consumer import Unavailable
 from replicated_exchange.posttrade.same_history import check_store
 
-ACTED = (int(EventKind.OPERATOR_ACTED), "", "alice", "why", (31, "AAPL", 1, ""))
+ACTED = (
+    int(EventKind.OPERATOR_ACTED),
+    "",
+    "alice",
+    "why",
+    (CommandKind.SET_TRADING_STATE, "AAPL", 1, ""),
+)
 
 
 @pytest.fixture
