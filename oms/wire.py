@@ -14,7 +14,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping
 from functools import cache
-from typing import Any, ClassVar, Final, Protocol, TypeVar
+from typing import Any, Final, Protocol, TypeVar
 
 from replicated_exchange.oms import commands
 from replicated_exchange.oms.commands import Command, CommandKind
@@ -23,7 +23,8 @@ from replicated_exchange.oms.commands import Command, CommandKind
 class Record(Protocol):
     """A command or an event whose fields have their names."""
 
-    _fields: ClassVar[tuple[str, ...]]
+    @property
+    def _fields(self) -> tuple[str, ...]: ...
 
     @property
     def kind(self) -> int: ...
