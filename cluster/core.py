@@ -33,7 +33,7 @@ from replicated_exchange.cluster.members.identity import (
 from replicated_exchange.cluster.members.membership import Membership
 from replicated_exchange.cluster.monitoring.availability import Availability, Objective
 from replicated_exchange.cluster.monitoring.election_record import ElectionRecord
-from replicated_exchange.cluster.monitoring.facts import SiteFacts
+from replicated_exchange.cluster.node_status import SiteFacts
 from replicated_exchange.cluster.replication.hash_points import StateHashes
 from replicated_exchange.cluster.replication.member_view import MemberView
 from replicated_exchange.cluster.replication.replica import ClientRecord

@@ -17,7 +17,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from enum import IntEnum
 from typing import Any, ClassVar, NamedTuple, Self, TypeAlias
 
-from replicated_exchange.cluster.monitoring.facts import ServiceFacts
+from replicated_exchange.cluster.node_status import ServiceFacts
 from replicated_exchange.native.events import PackedEvents
 
 Command: TypeAlias = tuple[Any, ...]

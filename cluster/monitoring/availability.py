@@ -25,7 +25,7 @@ from replicated_exchange.cluster.clocks.ticks import until_tick_s
 from replicated_exchange.cluster.consensus.member import Consensus
 from replicated_exchange.cluster.leader.leadership import Leadership
 from replicated_exchange.cluster.machine import system
-from replicated_exchange.cluster.monitoring.facts import AvailabilityFacts, CountedTime
+from replicated_exchange.cluster.node_status import AvailabilityFacts, CountedTime
 from replicated_exchange.cluster.replication.upgrades import Upgrades
 from replicated_exchange.cluster.runtime import Runtime, Timer
 from replicated_exchange.cluster.service import Service

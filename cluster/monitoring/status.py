@@ -3,7 +3,7 @@
 A node matches nothing while it collects facts, and cold code takes three times as long as in a
 loop. So a request for a page costs only a Progress, and at most once a second a Condition.
 Derived values are computed where they are shown: in the HTTP process (cluster/node/pages.py), or in
-the node for a query on the client port. facts.py declares the keys.
+the node for a query on the client port. cluster/node_status.py declares the keys.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from typing import Final, NamedTuple
 from replicated_exchange.cluster.interface import NodeRole
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.machine.timings import Pauses, Timings
-from replicated_exchange.cluster.monitoring.facts import ConditionFacts, NodeStatus
+from replicated_exchange.cluster.node_status import ConditionFacts, NodeStatus
 
 CLOSE_ENTRIES: Final = 100
 """A node that lags by at most this many entries counts as level: under load some are always in

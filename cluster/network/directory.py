@@ -27,7 +27,7 @@ from replicated_exchange.cluster.server.small_files import write_file
 from replicated_exchange.cluster.settings import Address
 
 if TYPE_CHECKING:
-    from replicated_exchange.cluster.monitoring.facts import NodeStatus
+    from replicated_exchange.cluster.node_status import NodeStatus
 
 FILE_NAME: Final = "nodes.json"
 _VERSION: Final = 1

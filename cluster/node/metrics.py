@@ -10,7 +10,7 @@ from collections.abc import Iterator, Mapping
 from typing import Any, Final, Literal, TypeVar
 
 from replicated_exchange.cluster.machine.timings import Histogram
-from replicated_exchange.cluster.monitoring.facts import Backlog, NodeStatus
+from replicated_exchange.cluster.node_status import Backlog, NodeStatus
 from replicated_exchange.cluster.tools.topology import topology
 
 CONTENT_TYPE: Final = "text/plain; version=0.0.4; charset=utf-8"

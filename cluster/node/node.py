@@ -30,7 +30,13 @@ from replicated_exchange.cluster.members.access import (
 from replicated_exchange.cluster.monitoring import process_metrics
 from replicated_exchange.cluster.monitoring.availability import Objective
 from replicated_exchange.cluster.monitoring.elections import ELECTIONS_QUERY
-from replicated_exchange.cluster.monitoring.facts import (
+from replicated_exchange.cluster.monitoring.status import Condition, Progress, status_of
+from replicated_exchange.cluster.network.directory import Learned, keep_in_background
+from replicated_exchange.cluster.network.transport import IGNORE_S_MAX, PeerNetwork
+from replicated_exchange.cluster.node.fast_path_parts import add_fast_path
+from replicated_exchange.cluster.node.http import NodeHttp
+from replicated_exchange.cluster.node.shared_runtime import SharedRuntime
+from replicated_exchange.cluster.node_status import (
     ArchiveFacts,
     ConditionFacts,
     LogTail,
@@ -42,12 +48,6 @@ from replicated_exchange.cluster.monitoring.facts import (
     SiteFacts,
     StartFacts,
 )
-from replicated_exchange.cluster.monitoring.status import Condition, Progress, status_of
-from replicated_exchange.cluster.network.directory import Learned, keep_in_background
-from replicated_exchange.cluster.network.transport import IGNORE_S_MAX, PeerNetwork
-from replicated_exchange.cluster.node.fast_path_parts import add_fast_path
-from replicated_exchange.cluster.node.http import NodeHttp
-from replicated_exchange.cluster.node.shared_runtime import SharedRuntime
 from replicated_exchange.cluster.recovery.failed_entry import OF_THE_MACHINE, cause_of, failed_entry
 from replicated_exchange.cluster.replication.confirmed_losses import losses_of, unheld_loss
 from replicated_exchange.cluster.replication.member_view import configured_membership

@@ -21,7 +21,6 @@ from typing import Final, NoReturn
 from replicated_exchange.cluster.codec import unpack
 from replicated_exchange.cluster.machine import priority, system
 from replicated_exchange.cluster.machine.timings import Pauses, Timings, histograms
-from replicated_exchange.cluster.monitoring.facts import NodeStatus
 from replicated_exchange.cluster.monitoring.status import Condition, Progress, not_ready, status_of
 from replicated_exchange.cluster.node.http import (
     ANSWER_BYTES_MAX,
@@ -30,6 +29,7 @@ from replicated_exchange.cluster.node.http import (
     QUESTION,
 )
 from replicated_exchange.cluster.node.metrics import CONTENT_TYPE, metrics_page
+from replicated_exchange.cluster.node_status import NodeStatus
 from replicated_exchange.cluster.server.http_library import web
 from replicated_exchange.cluster.server.http_server import HttpServer
 

@@ -19,7 +19,7 @@ from replicated_exchange.cluster.codec import (
 )
 from replicated_exchange.cluster.members.identity import Introductions
 from replicated_exchange.cluster.members.membership import Membership, change_command
-from replicated_exchange.cluster.monitoring.facts import RulesFacts
+from replicated_exchange.cluster.node_status import RulesFacts
 from replicated_exchange.cluster.replication.new_history import renumbering
 from replicated_exchange.cluster.replication.replica import Replica
 from replicated_exchange.cluster.service import Command, Loss, NewCommand

@@ -10,7 +10,7 @@ from typing import Final
 
 from replicated_exchange.cluster.gaps import Gaps
 from replicated_exchange.cluster.machine import system
-from replicated_exchange.cluster.monitoring.facts import HoldBacklog
+from replicated_exchange.cluster.node_status import HoldBacklog
 from replicated_exchange.cluster.retention.disk_space import DiskSpace
 from replicated_exchange.cluster.runtime import Runtime, Timer
 from replicated_exchange.cluster.storage.event_store import EventStore

@@ -7,7 +7,7 @@ from contextlib import suppress
 from typing import Final, NamedTuple
 
 from replicated_exchange.cluster.machine import system
-from replicated_exchange.cluster.monitoring.facts import Backlog
+from replicated_exchange.cluster.node_status import Backlog
 from replicated_exchange.cluster.retention.command_store import CommandStore
 from replicated_exchange.cluster.retention.disk_space import Reserve
 from replicated_exchange.cluster.retention.feed import Feed

@@ -36,7 +36,7 @@ from replicated_exchange.cluster.members.membership import (
     Promotion,
     change_command,
 )
-from replicated_exchange.cluster.monitoring.facts import SiteFacts
+from replicated_exchange.cluster.node_status import SiteFacts
 from replicated_exchange.cluster.replication.clock import MESSAGES as CLOCK_MESSAGES
 from replicated_exchange.cluster.replication.new_history import is_restored, unrecorded_loss
 from replicated_exchange.cluster.runtime import Message, Runtime, Timer

@@ -19,7 +19,7 @@ from typing import Final, TypeAlias
 
 from replicated_exchange.cluster.machine.address import Address
 from replicated_exchange.cluster.members.membership import Safety
-from replicated_exchange.cluster.monitoring.facts import SafetySettings
+from replicated_exchange.cluster.node_status import SafetySettings
 from replicated_exchange.cluster.sites.fence import FORMER_WITNESS, WITNESS
 
 SINCE_RULES: Final = 6

@@ -20,7 +20,7 @@ from replicated_exchange.cluster.members.membership import (
     Safety,
     change_command,
 )
-from replicated_exchange.cluster.monitoring.facts import SiteSettings
+from replicated_exchange.cluster.node_status import SiteSettings
 from replicated_exchange.cluster.replication.new_history import unrecorded_loss
 from replicated_exchange.cluster.service import Command
 from replicated_exchange.cluster.settings import WaitForDisk

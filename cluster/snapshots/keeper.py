@@ -18,7 +18,7 @@ from typing import Any, Final, NamedTuple
 
 from replicated_exchange.cluster.codec import NO_ROOM
 from replicated_exchange.cluster.machine import system
-from replicated_exchange.cluster.monitoring.facts import SnapshotKeeperFacts
+from replicated_exchange.cluster.node_status import SnapshotKeeperFacts
 from replicated_exchange.cluster.replication.replica import Replica
 from replicated_exchange.cluster.runtime import Runtime
 from replicated_exchange.cluster.snapshots.maker import Draft, snapshot_bytes, write_and_load

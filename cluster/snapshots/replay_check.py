@@ -14,7 +14,7 @@ from functools import partial
 from typing import Final
 
 from replicated_exchange.cluster.machine import system
-from replicated_exchange.cluster.monitoring.facts import ReplayCheckFacts
+from replicated_exchange.cluster.node_status import ReplayCheckFacts
 from replicated_exchange.cluster.replication.hash_points import hash_beside_loop
 from replicated_exchange.cluster.replication.replica import StateMark
 from replicated_exchange.cluster.runtime import Runtime

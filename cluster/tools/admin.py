@@ -44,7 +44,7 @@ from replicated_exchange.cluster.service import Command, Event
 from replicated_exchange.cluster.settings import Address
 
 if TYPE_CHECKING:
-    from replicated_exchange.cluster.monitoring.facts import NodeStatus, SnapshotFacts
+    from replicated_exchange.cluster.node_status import NodeStatus, SnapshotFacts
 
 Addresses: TypeAlias = dict[int, Address]
 Tls: TypeAlias = SSLContext | None

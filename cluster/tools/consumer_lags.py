@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, Final
 from replicated_exchange.cluster.gaps import Gaps
 
 if TYPE_CHECKING:
-    from replicated_exchange.cluster.monitoring.facts import NodeStatus
+    from replicated_exchange.cluster.node_status import NodeStatus
 
 OF_PARTITION: Final = "notifications-partition-"
 """With a number, the name of the consumer that reads the log of another partition."""

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final, NotRequired, TypedDict
 from replicated_exchange.cluster.members.identity import listed
 
 if TYPE_CHECKING:
-    from replicated_exchange.cluster.monitoring.facts import NodeStatus, WitnessFacts
+    from replicated_exchange.cluster.node_status import NodeStatus, WitnessFacts
 
 LAG_S_MAX: Final = 5.0
 """An observer or a site that lacks older entries counts as behind."""

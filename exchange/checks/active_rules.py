@@ -10,8 +10,8 @@ import asyncio
 from contextlib import suppress
 from typing import Final
 
-from replicated_exchange.cluster.monitoring.facts import NodeStatus
 from replicated_exchange.cluster.network.resolver import Resolver
+from replicated_exchange.cluster.node_status import NodeStatus
 from replicated_exchange.cluster.settings import Address
 from replicated_exchange.cluster.tools import admin
 from replicated_exchange.exchange.checks.machine_clock import hear_leader

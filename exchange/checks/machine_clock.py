@@ -25,7 +25,7 @@ from replicated_exchange.cluster.clocks.guarded_clock import (
 from replicated_exchange.cluster.clocks.long_stops import DAY_NS, LongStops
 from replicated_exchange.cluster.clocks.ticks import until_tick_s
 from replicated_exchange.cluster.machine import system
-from replicated_exchange.cluster.monitoring.facts import NodeStatus
+from replicated_exchange.cluster.node_status import NodeStatus
 from replicated_exchange.cluster.server.failures import report_failure
 from replicated_exchange.cluster.server.small_files import write_file
 from replicated_exchange.cluster.tools import admin

@@ -25,7 +25,7 @@ from replicated_exchange.oms.commands.partitions import HOME, PARTITIONS_MAX
 from replicated_exchange.oms.queries.node_facts import exchange_facts
 
 if TYPE_CHECKING:
-    from replicated_exchange.cluster.monitoring.facts import NodeStatus
+    from replicated_exchange.cluster.node_status import NodeStatus
 
 Ports: TypeAlias = tuple[tuple[str, Any], ...]
 """Keys of [addresses] with their values."""

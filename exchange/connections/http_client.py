@@ -19,7 +19,7 @@ from urllib.parse import quote
 from replicated_exchange.cluster.settings import Address
 
 if TYPE_CHECKING:
-    from replicated_exchange.cluster.monitoring.facts import NodeStatus
+    from replicated_exchange.cluster.node_status import NodeStatus
 
 CONNECT_ERRORS: Final = (OSError,)
 """TimeoutError is one of them."""

@@ -17,7 +17,7 @@ from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.config.process_table import Process
 
 if TYPE_CHECKING:
-    from replicated_exchange.cluster.monitoring.facts import NodeStatus
+    from replicated_exchange.cluster.node_status import NodeStatus
     from replicated_exchange.cluster.reader import EventReader
     from replicated_exchange.oms.queries.query import Query
 

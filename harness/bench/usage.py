@@ -8,7 +8,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
-from replicated_exchange.cluster.monitoring.facts import NodeStatus
+from replicated_exchange.cluster.node_status import NodeStatus
 from replicated_exchange.cluster.tools import admin
 from replicated_exchange.exchange.config.process_table import POST_TRADE
 from replicated_exchange.exchange.config.settings import client_tls, node_addresses
