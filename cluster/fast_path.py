@@ -11,14 +11,14 @@ from typing import Any, Final, Protocol
 
 
 class FastPath(Protocol):
-    """native.core.FastPath. An exception on the way stops the node, through `Consensus.fail`."""
+    """native.core.FastPath. An exception in it stops the node, through `Consensus.fail`."""
 
     @property
     def entries(self) -> int:
         """The log entries that it has applied."""
 
     def open(self) -> None:
-        """Take messages from now on. `Consensus._review_way` has the conditions."""
+        """Take messages from now on. `Consensus._review_fast_path` has the conditions."""
 
     def close(self) -> None:
         """Take nothing until the next `open`."""

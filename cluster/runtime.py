@@ -36,7 +36,7 @@ class Network(Protocol):
 class Links(Network, Protocol):
     """The connections to all other nodes."""
 
-    steady: FastPath
+    fast_path: FastPath
     """Is offered each message first. It sends through the transports of `by_peer`."""
 
     @property

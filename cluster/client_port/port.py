@@ -142,7 +142,7 @@ class ClientPort:
         self.subscriptions = Subscriptions()
         self.readers = Readers(host, events, runtime)
         self.notes = NoteBoard()
-        self.steady = NO_FAST_PATH
+        self.fast_path = NO_FAST_PATH
         self.is_reading = True
         """False under back pressure."""
         self.claims = Claims(runtime, self._served, lambda: self.is_reading)
@@ -379,7 +379,7 @@ class ClientConnection(TcpConnection):
         self._port.joined(self)
 
     def data_received(self, data: bytes) -> None:
-        if not (data := self._port.steady.client_data(self, data)):
+        if not (data := self._port.fast_path.client_data(self, data)):
             return
         frames = self._reader.feed(data)
         if self._is_behind:  # the transport delivered more data after the pause
@@ -404,7 +404,7 @@ class ClientConnection(TcpConnection):
                     return
                 if body == PING_BODY and self._has_sent_all():
                     self._write_frame(PONG)
-                elif not self._port.steady.client_frame(self, body):
+                elif not self._port.fast_path.client_frame(self, body):
                     self._handle(decode_client_frame(body))
                 if time() >= end_s:
                     self._act_later()

@@ -51,13 +51,16 @@ class DiskGate:
         self._on_durable = on_durable
         self._on_error = on_error
         self._started = self._done = 0
+        """Numbers of the flushes that have started and ended. At most one runs at a time."""
         self._started_s = 0.0
         self._messages: deque[tuple[int, int, int | None, Message | bytes]] = deque()
         """Ticket, peer, epoch and message. The fast path leaves its acknowledgement as a frame."""
-        self.steady = NO_FAST_PATH
+        self.fast_path = NO_FAST_PATH
         self._on_thread = 0
         """Number of fast flushes before the loop runs one itself again."""
-        self._is_behind = self._closed = False
+        self._is_behind = False
+        """Whether the log has warned that the disk does not keep up."""
+        self._closed = False
         self._flusher = runtime.flusher(journal, self._flushed)
 
     def close(self, *, flush: bool) -> None:
@@ -94,7 +97,7 @@ class DiskGate:
     @property
     def holds_vote_request(self) -> bool:
         """Whether a request for votes still waits for the disk. A new term would void it."""
-        return any(_unpacked(waits[3])["type"] == "request_vote" for waits in self._messages)
+        return any(_unpacked(message)["type"] == "request_vote" for *_, message in self._messages)
 
     @property
     def ticket(self) -> int:
@@ -137,7 +140,9 @@ class DiskGate:
                     self._flusher.submit(job)
 
     def _flushed(self, job: FlushJob, error: BaseException | None) -> None:
-        if self._closed or (error is None and self.steady.flushed(job)):
+        if self._closed:
+            return
+        if error is None and self.fast_path.flushed(job):
             return
         try:
             if error is not None:

@@ -102,10 +102,16 @@ class ElectionTimer:
         self._deadline_s = now_s + suspect_after_s * (1 + rng.random())
         self._leader_since_s = now_s
         self._last_heard_s = float("-inf")
-        self._longest_pause_s = self._longest_stall_s = self._discounted_s = 0.0
+        self._longest_pause_s = 0.0
+        """The longest recent silence of the leader. It fades within `_PAUSE_MEMORY_S`."""
+        self._longest_stall_s = self._discounted_s = 0.0
+        """This member's own stalls since it last heard the leader; see `stalled`."""
         self._busy_until_s = 0.0
         self._may_be_busy = False
-        self._is_asking = self._awaits_turn = False
+        """Whether `expect_silence` has not been used since the leader's last message."""
+        self._is_asking = False
+        self._awaits_turn = False
+        """The leader's connection has broken, and members of a lower rank stand first."""
         self._granted: set[int] = set()
         self._grants_end_s = 0.0
         self._round_doublings = self._campaign_doublings = 0
@@ -202,11 +208,14 @@ class ElectionTimer:
         self.round += 1
         self._note_silence(now_s)
         self._granted = {self._node_id}
-        self._is_asking, self._awaits_turn = True, False
+        self._is_asking = True
+        self._awaits_turn = False
         factor = 1 << self._round_doublings
         self._round_doublings = min(self._round_doublings + 1, _ROUND_DOUBLINGS_MAX)
         self._grants_end_s = now_s + GRANT_S * factor
-        self._deadline_s = now_s + (0.030 + 0.030 * self._rng.random()) * factor + self._stagger_s()
+        # The random part keeps two members from colliding in every round.
+        round_s = (0.030 + 0.030 * self._rng.random()) * factor
+        self._deadline_s = now_s + round_s + self._stagger_s()
         return True
 
     def other_stands(self, now_s: float) -> None:
@@ -234,8 +243,10 @@ class ElectionTimer:
         if self.leader_id == self._node_id or hears_leader:
             return False
         theirs = _log_end(message)
-        if theirs < last and self._awaits_turn and self.majority == len(self.others):
-            self._deadline_s = now_s  # the sender cannot win without this member's vote
+        needs_every_survivor = self.majority == len(self.others)
+        if theirs < last and self._awaits_turn and needs_every_survivor:
+            # The sender cannot win without this member's vote, so waiting for it would be in vain.
+            self._deadline_s = now_s
         if theirs < last or message["term"] <= term:
             return False
         if self._is_asking and theirs == last and self._node_id < peer_id:
@@ -317,12 +328,14 @@ class Elections:
         self._clock = clock
         self._set_voter = set_voter
         self._schedule_tick = schedule_tick
-        self._founding, self._site_may_lead = founding, site_may_lead
+        self._founding = founding
+        self._site_may_lead = site_may_lead
         self._has_heard_leader = False
         self._votes = guard.VoteCount()
         self._positions: dict[int, tuple[int, Position]] = {}
         """Without the right to vote: term and end of log of each member that has answered."""
         self._abstained_at: int | None = None
+        """The ticket of the flush that makes the abstention durable."""
         self._cut_off_until_s = 0.0
         """When too few members were last connected for any of them to win."""
         self._denied: tuple[int, Message, float] | None = None
@@ -363,7 +376,8 @@ class Elections:
 
     def handle(self, peer_id: int, message: Message, now_s: float) -> None:
         """Process a message about elections. An exception must stop the node."""
-        core, timer = self._core, self._timer
+        core = self._core
+        timer = self._timer
         match message["type"]:
             case "pre_vote":
                 self._answer_pre_vote(peer_id, message, now_s)
@@ -385,7 +399,7 @@ class Elections:
                     core.deliver(peer_id, message)
             case "response_vote":
                 is_current = self.may_vote and message["term"] == core.term
-                if is_current and self._votes.counts(core.term, peer_id):
+                if is_current and self._votes.counts(core.term, peer_id):  # A13
                     core.deliver(peer_id, message)
             case "position_request":
                 self._network.send(peer_id, self._position("position", core.term))
@@ -398,7 +412,8 @@ class Elections:
         return self._votes.voters_in(term)
 
     def _answer_pre_vote(self, peer_id: int, question: Message, now_s: float) -> None:
-        term, last = self._core.term, (self._journal.last_term, self._journal.last_index)
+        term = self._core.term
+        last = self._journal.last_term, self._journal.last_index
         granted = (
             self._may_elect(question)
             and not self._gate.hangs
@@ -480,7 +495,9 @@ class Elections:
     def revoke_vote(self) -> None:
         """Give up the right to vote and seek it again. A running campaign fails."""
         self._set_voter(False)
-        self.may_vote, self._positions, self._abstained_at = False, {}, None
+        self.may_vote = False
+        self._positions = {}
+        self._abstained_at = None
         self._has_heard_leader = False
 
 

@@ -93,15 +93,20 @@ class Epochs:
         """A random number of each connected observer's process; see `_has_new_vote`."""
         self.is_unsettled = False
         """Whether `settle` has work left."""
-        self._raft, self._node_id, self._members, self._replica = raft, node_id, members, replica
+        self._raft = raft
+        self._node_id = node_id
+        self._members = members
+        self._replica = replica
         self._rng = rng
         self._token = 0
         self._of_peers: dict[int, int] = {}
+        """The latest epoch that each connected peer has named."""
 
     @property
     def token(self) -> int:
         """That of this process, which must be observing."""
-        self._token = self._token or self._rng.getrandbits(62) + 1
+        if not self._token:
+            self._token = self._rng.getrandbits(62) + 1  # 0 means none
         return self._token
 
     # --- events ---
@@ -131,8 +136,11 @@ class Epochs:
         E1: Raft messages count only within one epoch. Story: (1) nodes 2 and 3 do not know that
         the stop entry is committed, and elect 2 in term 6; (2) the new voters 1, 4 and 5 have
         elected 1 in term 5; (3) node 1 follows 2, and drops the batches that it has committed."""
-        kind, theirs = message["type"], message.get("era", 0)
-        is_of_raft = kind in _OF_ONE_EPOCH and (kind != "snapshot_offer" or message["term"])
+        kind = message["type"]
+        theirs = message.get("era", 0)
+        # A snapshot that is offered to an observer has no term, and is valid in any epoch.
+        is_for_observer = kind == "snapshot_offer" and not message["term"]
+        is_of_raft = kind in _OF_ONE_EPOCH and not is_for_observer
         if not is_of_raft and kind != "era":
             return True
         self._of_peers[peer_id] = max(theirs, self._of_peers.get(peer_id, 0))
@@ -140,7 +148,7 @@ class Epochs:
             self.settle()
         if kind != "era":
             if theirs < self.current:
-                self.connected(peer_id)
+                self.connected(peer_id)  # the peer learns that it has missed a stop entry
             return bool(theirs == self.current)
         self.tokens[peer_id] = message["token"]
         if theirs == self.current and self._raft.observer is None:
@@ -156,7 +164,8 @@ class Epochs:
         E4: a node votes only when it has applied every entry that it knows to be committed.
         Story: (1) an observer has fetched two epochs, and has applied the start of the first, in
         which it votes; (2) it leads that epoch, with entries of the second in its log."""
-        raft, membership = self._raft, self._members.current
+        raft = self._raft
+        membership = self._members.current
         is_behind = max(self._of_peers.values(), default=0) > membership.epoch
         is_observing = raft.observer is not None
         has_backlog = raft.applied_index < raft.commit_index
@@ -175,13 +184,16 @@ class Epochs:
             self._take_part(membership, observes=observes)
 
     def _enter(self, membership: Membership, *, observes: bool) -> None:
-        raft, journal, stop = self._raft, self._raft.journal, self._replica.membership_index
+        raft = self._raft
+        journal = raft.journal
+        stop_index = self._replica.membership_index
         logger.info("epoch %d: the voters are %s", membership.epoch, list(membership.voter_ids))
         leader_id = raft.leader_id
         raft.end_epoch()
-        if raft.commit_index == stop and not is_first_entry(journal, stop + 1):
-            journal.drop_uncommitted()
-            journal.add(FIRST_ENTRY, stop + 1, journal.last_term)
+        # Each node appends the first entry of the epoch itself, unless it has fetched that already.
+        if raft.commit_index == stop_index and not is_first_entry(journal, stop_index + 1):
+            journal.drop_uncommitted()  # void entries
+            journal.add(FIRST_ENTRY, stop_index + 1, journal.last_term)
         self.current = membership.epoch
         raft.network.stamp(membership.epoch)
         for peer_id in raft.links.connected:

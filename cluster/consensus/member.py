@@ -5,7 +5,8 @@ The normal case takes the direct path:
 2. Follower, `_take_next_entry`: it writes the entry and acknowledges it after the sync.
 3. Leader, `_advance`: a majority has the entry, so the leader commits and applies it.
 All other messages take the general path: `_handle` passes them through guard.py to pysyncobj.
-While `_review_way` allows it, the compiled core takes the direct path in the place of this file.
+The *fast path* is the same three steps in the compiled core. It runs in the place of this file
+while `_review_fast_path` allows it, and works on the fields of the same objects.
 
 When the leader is killed, its successor goes through this file and election.py:
 1. `_disconnected` calls `Elections.lost_connection`, which asks for pre-votes at once.
@@ -14,6 +15,11 @@ When the leader is killed, its successor goes through this file and election.py:
 4. `_advance` commits that entry, and `_note_changes` reports `is_ready`: the node takes orders.
 
 A node that is not a voter takes no part in this. Its entries come from observer.py.
+
+A *beat* is this node's periodic look at its timeouts. A *tick* lets pysyncobj act, and runs only if
+there is work. An `epoch` that comes with a peer numbers the connection to that peer. The epoch of
+the voters has the key "era" in messages (epochs.py). docs/internals/consensus.md lists the safety
+rules, such as A4.
 """
 
 from __future__ import annotations
@@ -115,8 +121,11 @@ class Consensus:
         steady_clock_ns: Callable[[], int],
         rng: random.Random,
     ) -> None:
-        node_id, voters = settings.node_id, settings.identity.members
-        if len(voters) < 3 or (members.known.find(node_id) is None and not members.known.serial):
+        node_id = settings.node_id
+        voters = settings.identity.members
+        # Once the members have changed through the log, this node may be one that has yet to join.
+        is_stranger = members.known.find(node_id) is None and not members.known.serial
+        if len(voters) < 3 or is_stranger:
             raise ValueError(
                 f"nodes: {sorted(settings.raft_addresses)}; a cluster has at least 3 members, "
                 f"this one (node {node_id}) among them"
@@ -127,7 +136,7 @@ class Consensus:
         """Set while this node observes."""
         self.site: Site | None = None
         """Set before the start if there are two sites."""
-        self.steady = NO_FAST_PATH
+        self.fast_path = NO_FAST_PATH
         self.pauses = Pauses()
         self.is_standby = False
         self.leader_changes = 0
@@ -141,27 +150,40 @@ class Consensus:
         self._membership = membership
         self._on_change = on_change
         self._on_fatal = on_fatal
-        self._on_connected, self._on_tally = on_connected, on_tally
+        self._on_connected = on_connected
+        self._on_tally = on_tally
         self._on_record = on_record
         self._acknowledgements_wait = settings.durability is Durability.MAJORITY_DISK
         self._delivery: guard.Delivery | None = None
         """The append_entries that pysyncobj is answering at this moment."""
         self._leader_position = (0, 0, 0.0)
-        """Term and commit index of the leader, and when it sent them."""
+        """Term and commit index of the leader, and when it sent them. The fast path writes this
+        plain tuple, too."""
         self._followed_id = 0
         """The leader that has sent them."""
         self._last_view: tuple[Any, ...] = ()
+        """The values that `_note_changes` has last reported."""
         self._last_leader: int | None = None
         self._led_term = 0
-        self._stall_level = StallLevel()
         """The term that this node led at the last `_note_changes`; 0 if it did not lead."""
-        self._beat_due_s = self._busy_s = self._time()
+        self._was_ready = False
+        """`is_ready` at the last `_note_changes`."""
+        self._stall_level = StallLevel()
+        self._beat_due_s = self._time()
+        self._busy_s = self._beat_due_s
+        """When this node last had work. It is idle from `_IDLE_AFTER_S` later."""
         self._beat_index = 0
+        """The end of the log at the last beat that has found work."""
         self._idle_beat: Timer | None = None
         """The next beat, if it is later than `heartbeat_ms`."""
-        self._was_ready = self._tick_scheduled = self._skips_answer = False
+        self._skips_answer = False
+        """Whether the last heartbeat of an idle leader was left unanswered."""
         self._announcement: Timer | None = None
-        self._ticking = self._failed = self._stopped = False
+        """Sends the commit index, unless a next batch does so first."""
+        self._tick_scheduled = False
+        self._ticking = False
+        self._failed = False
+        self._stopped = False
         self._is_replaying = True
         self.links = runtime.network(
             settings,
@@ -189,7 +211,9 @@ class Consensus:
             offer_snapshot=self._offer_snapshot,
         )
         self._core: RaftCore = self._new_core(voters=voters, base_index=storage.base_index)
-        self._rng, self._set_voter, self._founding = rng, set_voter, founding
+        self._rng = rng
+        self._set_voter = set_voter
+        self._founding = founding
         self._timer = self._new_timer()
         self.snapshots: SnapshotLink = SnapshotLink(
             settings,
@@ -217,9 +241,12 @@ class Consensus:
             self.observer = self._new_observer()
 
     def _new_timer(self) -> ElectionTimer:
-        node_id, timeout_s = self._settings.node_id, self._settings.suspect_after_ms / 1000
         return ElectionTimer(
-            node_id, self.voters, suspect_after_s=timeout_s, now_s=self._time(), rng=self._rng
+            self._settings.node_id,
+            self.voters,
+            suspect_after_s=self._settings.suspect_after_ms / 1000,
+            now_s=self._time(),
+            rng=self._rng,
         )
 
     def _new_elections(self, may_vote: bool) -> Elections:
@@ -263,19 +290,24 @@ class Consensus:
             self._note_changes()
         if self.observer is not None:
             self.observer.stop()
-        old, campaigns = self._core, self.elections.campaigns
+        old_core = self._core
+        campaigns = self.elections.campaigns
         self._cancel_announcement()
         self._end_idleness()
-        self._gate.drop_held()
+        self._gate.drop_held()  # O5
         self._note_end_of_term()
-        has_other_voters = voters != self.voters and bool(self.links.connected)  # not at a start
-        self.voters, self._leader_position = voters, (0, 0, 0.0)
-        self._core = self._new_core(voters=voters, base_index=old.applied_index)
-        self._core.commit(old.commit_index)
+        # A node without connections is starting, and only finds its voters in its log.
+        has_other_voters = voters != self.voters and bool(self.links.connected)
+        self.voters = voters
+        self._leader_position = (0, 0, 0.0)
+        # A RaftCore and a timer have fixed members, so each epoch needs new ones.
+        self._core = self._new_core(voters=voters, base_index=old_core.applied_index)
+        self._core.commit(old_core.commit_index)
         self._timer = self._new_timer()
         if has_other_voters:
             self._timer.cause = VOTERS_CHANGED
-            self.ended_term = self.ended_term and self.ended_term._replace(cause=VOTERS_CHANGED)
+            if self.ended_term is not None:
+                self.ended_term = self.ended_term._replace(cause=VOTERS_CHANGED)
         self.snapshots.rebind(self._core, self._timer)
         self.elections = self._new_elections(self.elections.may_vote)
         self.elections.campaigns = campaigns
@@ -289,6 +321,8 @@ class Consensus:
         self._tick()
 
     def _members_changed(self, before: Membership, now: Membership) -> None:
+        # An entry is being applied, and the voters must not change inside that callback. After a
+        # replay, `start` follows only the last membership.
         if not self._is_replaying:
             self._runtime.call_soon(self._follow_members)
 
@@ -326,10 +360,13 @@ class Consensus:
 
     async def _replay(self) -> None:
         known = min(self.journal.recovered_commit_index, self.journal.last_index)
+        # E4: the stored commit index may lag, but the first entry of an epoch proves that the stop
+        # entry before it is committed.
         if (proven := proven_commit_index(self.journal, known)) > known:
             known = proven
             self.journal.setRaftCommitIndex(proven)
-        started_s, reported_s, first = self._time(), self._time(), self.applied_index
+        first = self.applied_index
+        started_s = reported_s = self._time()
         while self.applied_index < known:
             self._core.apply_recovered(min(self.applied_index + _REPLAY_ENTRIES_PER_TURN, known))
             if self._time() - reported_s > 1:
@@ -342,7 +379,7 @@ class Consensus:
     async def close(self) -> None:
         """Leave the cluster. If this node leads, the others elect a new leader."""
         self._stopped = True
-        self.steady.close()
+        self.fast_path.close()
         if self.observer is not None:
             self.observer.stop()
         self.snapshots.stop()
@@ -354,7 +391,7 @@ class Consensus:
     def _fail(self, error: BaseException) -> None:
         if not self._failed:
             self._failed = self._stopped = True
-            self.steady.close()
+            self.fast_path.close()
             self._on_fatal(error)
 
     def _or_fail(self, step: Callable[..., None], *arguments: Any) -> None:
@@ -370,8 +407,9 @@ class Consensus:
         """Whether this node leads, has applied all that earlier leaders committed, and knows which
         time to write."""
         core = self._core
-        noop = core.noop_index
-        has_applied = core.is_leader and noop is not None and core.applied_index >= noop
+        # The entries of earlier leaders all precede the empty entry that starts this term.
+        first = core.noop_index
+        has_applied = core.is_leader and first is not None and core.applied_index >= first
         return has_applied and self.clock.knows_time and (not self.site or self.site.may_lead())
 
     @property
@@ -413,7 +451,8 @@ class Consensus:
     @property
     def leader_contact(self) -> tuple[int, float]:
         """The term of the last leader that this node has followed, and when it was last heard."""
-        return self._leader_position[0], self._leader_position[2]
+        term, _, heard_s = self._leader_position
+        return term, heard_s
 
     @property
     def election_cause(self) -> str:
@@ -444,6 +483,7 @@ class Consensus:
 
     def served_index(self, peer_id: int) -> int:
         """Return the last entry that an observer may have."""
+        # The commit may wait for the second site's disks, so that site gets entries before it.
         if self.site is not None and peer_id in self.site.second_site:
             return max(self._core.agreed_index, self._core.commit_index)
         return self._core.commit_index
@@ -477,16 +517,19 @@ class Consensus:
 
     # --- the direct path ---
 
-    def _review_way(self) -> None:
-        """Open the fast path for a voter whose role is settled, and close it for any other node.
-        All code that may change one of these conditions closes the way first."""
-        is_calm = not (self._stopped or self._is_replaying or self._ticking or self._tick_scheduled)
-        votes = self.observer is None and self.elections.may_vote  # A20
-        has_role = self._was_ready and self.is_ready if self.is_leader else not self._was_ready
-        if is_calm and votes and has_role and self.site is None:
-            self.steady.open()
+    def _review_fast_path(self) -> None:
+        """Open the fast path for an established leader or follower, and close it for any other
+        node. All code that may change one of these conditions closes the fast path first."""
+        is_running = not (self._stopped or self._is_replaying)
+        has_tick = self._ticking or self._tick_scheduled
+        # A20: the fast path does not mask the acknowledgements of a node that has lost its disk.
+        votes = self.observer is None and self.elections.may_vote
+        # The rest of the node must have heard of the role, which `_note_changes` reports.
+        has_role = (self._was_ready and self.is_ready) if self.is_leader else not self._was_ready
+        if is_running and not has_tick and votes and has_role and self.site is None:
+            self.fast_path.open()
         else:
-            self.steady.close()
+            self.fast_path.close()
 
     def propose(self, payload: bytes, *, is_stop: bool = False) -> None:
         """On the leader: append one batch to the log. It may be lost with the leadership."""
@@ -496,55 +539,67 @@ class Consensus:
         self._core.append(payload)
         self._cancel_announcement()  # the entry has announced the commit index
         # The answers to a committed batch must not wait for the sync of the next one.
-        if not (self._gate.would_block and self.applied_index < self.commit_index):
+        # In that case `_apply` starts the flush.
+        would_delay_answers = self._gate.would_block and self.applied_index < self.commit_index
+        if not would_delay_answers:
             self._gate.flush(at_once=True)
 
     def _received(self, peer_id: int, epoch: int, message: Message) -> None:
+        """Process a message that the fast path has not taken."""
         if self._stopped:
             return
-        self.steady.close()
-        kind, epochs = message["type"], self.epochs
+        self.fast_path.close()
+        kind = message["type"]
         try:
             if self.site is not None and not self.site.admits(peer_id, message):
                 return
-            is_usual = message.get("era", 0) == epochs.current and kind != "era"
-            if not (is_usual or epochs.admits(peer_id, message)):
+            # E1: Raft messages count only within one epoch of the voters.
+            is_of_this_epoch = message.get("era", 0) == self.epochs.current and kind != "era"
+            if not is_of_this_epoch and not self.epochs.admits(peer_id, message):
                 return
-            core = self._core
+            core = self._core  # only now, because `admits` may have started another epoch
             if kind == "availability":
                 self._on_tally(message["tally"])
             elif kind in ("elections", "ended_term"):
                 self._on_record(message)
             elif self.observer is not None or peer_id not in self.network.ids:
                 self._handle_without_vote(peer_id, message)
-            elif kind == "next_node_idx":
+            elif kind == "next_node_idx":  # pysyncobj's name for an acknowledgement
                 counts = guard.acknowledgement_counts(message, current_term=core.term, epoch=epoch)
                 if counts and core.is_leader:
                     core.acknowledged(peer_id, message)
                     self._advance()
-            elif kind != "append_entries" or not self._take_next_entry(peer_id, message):
-                self._handle(peer_id, message)
+            else:
+                is_taken = kind == "append_entries" and self._take_next_entry(peer_id, message)
+                if not is_taken:
+                    self._handle(peer_id, message)
         except Exception as error:
             self._fail(error)
-        self._review_way()
+        self._review_fast_path()
 
     def _take_next_entry(self, peer_id: int, message: Message) -> bool:
         """Take an append_entries that continues the log, or return False. A new commit index
         without an entry needs no answer."""
-        core, entries, commit_index = self._core, message["entries"], message["commit_index"]
+        core = self._core
+        entries = message["entries"]
+        commit_index = message["commit_index"]
         commits = commit_index > core.commit_index
-        is_usual = (entries or commits or self._is_idle()) and core.follows(peer_id, message)
-        if not (is_usual and self._gate.has_room()):
+        is_heartbeat = not (entries or commits)
+        if is_heartbeat and not self._is_idle():
             return False
-        if not (entries or commits):
+        if not core.follows(peer_id, message) or not self._gate.has_room():
+            return False
+        if is_heartbeat:
             self._take_idle_heartbeat(peer_id, message)
             return True
         self._heard_leader(peer_id, message)
-        for entry in entries:
-            self.journal.add(*entry)
-            self._acknowledge(peer_id, guard.answer(entry[1] + 1, success=True))
+        for payload, index, term in entries:
+            self.journal.add(payload, index, term)
+            # The acknowledgement waits in the gate, so it must be there before the flush ends.
+            self._acknowledge(peer_id, guard.answer(index + 1, success=True))
             self._gate.flush(at_once=True)
         if commits:
+            # The leader may have committed entries that have not arrived here yet.
             core.commit(min(commit_index, self.journal.last_index))
             self._apply()
         return True
@@ -559,7 +614,8 @@ class Consensus:
         self._idle_beat.cancel()
         self._discount_lateness()
         self._heard_leader(peer_id, message)
-        self._skips_answer, now_s = not self._skips_answer, self._time()
+        self._skips_answer = not self._skips_answer
+        now_s = self._time()
         if self._skips_answer:
             self._plan_beat(now_s, (self._timer.deadline_s - now_s) / 2)
         else:
@@ -572,18 +628,20 @@ class Consensus:
         self._acknowledge(peer_id, answer, is_heartbeat=True)
 
     def _heard_leader(self, peer_id: int, message: Message) -> None:
-        now_s, standby = self._time(), message.get("standby", "")
+        now_s = self._time()
         self._leader_position = message["term"], message["commit_index"], now_s
         self._timer.heard_leader(peer_id, now_s)
+        standby = message.get("standby", "")
         self._core.standby_id = int(standby) if standby.isdigit() else None
 
     def _acknowledge(self, peer_id: int, message: Message, *, is_heartbeat: bool = False) -> None:
         """Answer the leader, with term and connection (A4), once the disk has the entries."""
-        epoch, gate = self.network.epoch(peer_id), self._gate
-        if epoch is None:
+        gate = self._gate
+        epoch = self.network.epoch(peer_id)
+        if epoch is None:  # the connection has broken
             return
         message = message | {"term": self._core.term, "epoch": epoch}
-        message = guard.mask_non_voter(message, may_vote=self.elections.may_vote)
+        message = guard.mask_non_voter(message, may_vote=self.elections.may_vote)  # A20
         waits = guard.needs_durable_log(message, acknowledgements_wait=self._acknowledgements_wait)
         if not waits or gate.is_served(gate.ticket):
             self.network.send(peer_id, message)
@@ -594,8 +652,9 @@ class Consensus:
             gate.hold(peer_id, epoch, message)
 
     def _durable(self) -> None:
+        """A flush has ended."""
         if not self._stopped:
-            self._gate.flush()
+            self._gate.flush()  # the entries that have arrived during it
             if self._core.is_leader:
                 self._advance()
             elif self.observer is not None:
@@ -605,30 +664,39 @@ class Consensus:
         """Commit and apply what a peer's answer or this node's own flush has completed."""
         in_memory = self._settings.durability is Durability.MEMORY
         own_index = self.journal.last_index if in_memory else self.journal.durable_index
-        if self._core.advance(own_index, None if self.site is None else self.site.commit_limit):
+        limit = None if self.site is None else self.site.commit_limit
+        if self._core.advance(own_index, limit):
             self._apply()
         elif self.site is not None and self.feed.waiting:
+            # The commit may be waiting for the second site, which must get the entries first.
             self.feed.serve()
 
     def _apply(self) -> None:
-        if self._ticking or self._failed:
+        """Apply the committed entries, or the first part of a backlog."""
+        if self._ticking or self._failed:  # a tick applies them itself
             return
-        self.steady.close()
-        core, started_s = self._core, self._time()
+        self.fast_path.close()
+        core = self._core
+        started_s = self._time()
         core.apply_committed()
         self._discount_apply(self._time() - started_s)
         if core.is_leader:
             self._gate.flush(at_once=True)  # the batch that was proposed meanwhile
         if self.feed.waiting:
             self.feed.serve()
-        is_chosen = core.standby_id == self._settings.node_id
-        awaits_role = not self._was_ready if core.is_leader else is_chosen != self.is_standby
-        if awaits_role or core.applied_index < core.commit_index:
+        # These entries may have made a new leader ready, or a standby level. A tick reports that.
+        if core.is_leader:
+            awaits_role = not self._was_ready
+        else:
+            is_chosen_as_standby = core.standby_id == self._settings.node_id
+            awaits_role = is_chosen_as_standby != self.is_standby
+        has_backlog = core.applied_index < core.commit_index
+        if awaits_role or has_backlog:
             self._schedule_tick()
         if core.has_unannounced_commit:
             self._cancel_announcement()
             self._announcement = self._runtime.call_later(_ANNOUNCE_AFTER_S, self._announce_commit)
-        self._review_way()
+        self._review_fast_path()
 
     def _cancel_announcement(self) -> None:
         if self._announcement is not None:
@@ -642,33 +710,39 @@ class Consensus:
     # --- the general path ---
 
     def _handle(self, peer_id: int, message: Message) -> None:
-        kind, core = message["type"], self._core
+        """Process a voter's message that is not of the normal case."""
+        kind = message["type"]
+        core = self._core
         if kind == "disk":
             self.disk_reports[peer_id] = message["is_short"]
             return
         if kind in CLOCK_MESSAGES:
             self.clock.handle(peer_id, message)
-            if self.is_ready and not self._was_ready:
+            if self.is_ready and not self._was_ready:  # a new leader has waited only for the time
                 self._schedule_tick()
             return
         if kind == "append_entries":
             self._append_entries(peer_id, message)
-        elif self.feed.handle(peer_id, message):
+            if self._has_work():
+                self._schedule_tick()
+            return
+        if self.feed.handle(peer_id, message):
             pass  # the peer is a voter that observes for a while
         elif kind.startswith("snapshot_"):
             self.snapshots.handle(peer_id, message)
-        elif kind != "higher_term":
+        elif kind == "higher_term":  # C2
+            if guard.deposes_leader(message, current_term=core.term, is_leader=core.is_leader):
+                core.adopt_term(peer_id, message["term"])
+        else:
             if kind == "campaign_now" and message["term"] == core.term:
                 self.outages.handed_over(self._time())
             self.elections.handle(peer_id, message, self._time())
-        elif guard.deposes_leader(message, current_term=core.term, is_leader=core.is_leader):
-            core.adopt_term(peer_id, message["term"])
-        if kind != "append_entries" or self._has_work():
-            self._schedule_tick()
+        self._schedule_tick()
 
     def _handle_without_vote(self, peer_id: int, message: Message) -> None:
         """Process a message from or to an observer. None reaches Raft or an election."""
         if message["type"] in CLOCK_MESSAGES:
+            # Any node may ask for the time, but only the clocks of voters count.
             if message["type"] == "clock_request" or peer_id in self.network.ids:
                 self.clock.handle(peer_id, message)
         elif not self.feed.handle(peer_id, message) and self.observer is not None:
@@ -685,10 +759,11 @@ class Consensus:
             has_room=self._gate.has_room(),
         )
         if delivery.message is not None:
-            self._delivery = delivery
+            self._delivery = delivery  # pysyncobj calls `_reply` before `deliver` returns
             self._core.deliver(peer_id, delivery.message)
             self._delivery = None
-            if message["term"] != self._leader_position[0]:
+            followed_term, _, _ = self._leader_position
+            if message["term"] != followed_term:
                 self._timer.other_stands(self._time())
                 self._note_end_of_term()
             self._followed_id = peer_id
@@ -704,6 +779,7 @@ class Consensus:
             is_heartbeat = delivery.message is not None and not delivery.message["entries"]
             self._acknowledge(peer_id, delivery.corrected(message), is_heartbeat=is_heartbeat)
         elif message["type"] in ("request_vote", "response_vote"):
+            # Votes are synced in every mode of durability.
             waits = guard.needs_durable_log(message, acknowledgements_wait=False)
             if waits and not self._gate.is_served(self._gate.ticket):
                 self._gate.hold(peer_id, None, message)
@@ -734,7 +810,9 @@ class Consensus:
         self.network.ids.add(peer_id)
         self.clock.ask(peer_id)
         may_vote = self.elections.may_vote
-        if self._acknowledgements_wait and self._membership.has_forgotten(peer_id) and may_vote:
+        # In the weaker modes of durability, a power failure may lose acknowledged entries.
+        has_forgotten = self._acknowledgements_wait and self._membership.has_forgotten(peer_id)
+        if has_forgotten and may_vote:
             # For example by a snapshot of a virtual machine. Votes may be lost as well.
             logger.error(
                 "this node's disk was rolled back to an earlier state: entries that it "
@@ -793,35 +871,39 @@ class Consensus:
         self._discount_lateness()
         now_s = self._time()
         self.pauses.add(now_s - self._beat_due_s)
-        self._plan_beat(now_s, idle_period_s := self._idle_period_s(now_s))
+        idle_period_s = self._idle_period_s(now_s)
+        self._plan_beat(now_s, idle_period_s)
         self.clock.beat(is_idle=idle_period_s > 0 and self._is_idle())
         if self.epochs.is_unsettled:
             self._or_fail(self.epochs.settle)
         if self.is_leader and self._gate.hangs:
+            # Its heartbeats would prevent an election, although it can commit nothing.
             logger.error("a write to the journal hangs: no longer leading")
             self._core.step_down()
         if self.is_leader:
             self._timer.leads(now_s)
             self.outages.led(now_s, by_this_node=True)
         elif self.observer is None:
-            if self._leader_position[0]:
-                self.outages.led(self._leader_position[2], by_this_node=False)
+            followed_term, _, heard_s = self._leader_position
+            if followed_term:
+                self.outages.led(heard_s, by_this_node=False)
             self._or_fail(self.elections.stand_if_due, now_s)
         if self.observer is None:
             self.elections.ask_for_positions(now_s)
         else:
-            self._founding.note((0, 0), None, now_s)
+            self._founding.note((0, 0), None, now_s)  # an observer never waits to found
             self._or_fail(self.observer.beat)
-        has_work = self._has_work()
-        if self.is_leader and not has_work:
+        needs_tick = self._has_work()
+        if self.is_leader and not needs_tick:
             if idle_period_s and self._is_idle():
+                # Every peer answers, so only the heartbeat is due, and that is cheaper than a tick.
                 self._or_fail(self._core.send_entries)
             else:
-                has_work = bool(self.feed.waiting) or not self._core.is_kept_busy()
-        if has_work:
+                needs_tick = bool(self.feed.waiting) or not self._core.is_kept_busy()
+        if needs_tick:
             self._tick()
-            return
-        self._note_changes()
+        else:
+            self._note_changes()
 
     def _plan_beat(self, now_s: float, idle_period_s: float = 0.0) -> None:
         usual_s = self._settings.heartbeat_ms / 1000
@@ -834,16 +916,20 @@ class Consensus:
         """The time for which the next beat can wait without delaying a timeout; 0 while there is
         work. A follower looks again halfway to its deadline, so it notices a silent leader as early
         as ever. A leader waits only while every peer has all entries and answers."""
-        core, last_index = self._core, self.journal.last_index
-        is_level = self._beat_index == last_index == core.applied_index
-        if not is_level or self.epochs.is_unsettled or self._has_work():
-            self._beat_index, self._busy_s = last_index, now_s
+        core = self._core
+        last_index = self.journal.last_index
+        # The fast path does not set `_busy_s`, so only the growth of the log shows its work.
+        has_rested = self._beat_index == last_index == core.applied_index
+        if not has_rested or self.epochs.is_unsettled or self._has_work():
+            self._beat_index = last_index
+            self._busy_s = now_s
         if now_s - self._busy_s < _IDLE_AFTER_S or self.observer is not None:
             return 0.0
         if not core.is_leader:
             return 0.0 if self.leader_id is None else (self._timer.deadline_s - now_s) / 2
-        timeout_ms, peers = self._settings.suspect_after_ms, self.network.connected
-        if any(map(self.lag, peers)) or max(core.silences_ms) > timeout_ms:
+        timeout_ms = self._settings.suspect_after_ms
+        has_lagging_peer = any(map(self.lag, self.network.connected))
+        if has_lagging_peer or max(core.silences_ms) > timeout_ms:
             return 0.0
         return _IDLE_HEARTBEAT * timeout_ms / 1000
 
@@ -868,7 +954,7 @@ class Consensus:
         return is_behind or self.journal.needs_sync() or seeks_vote
 
     def _schedule_tick(self) -> None:
-        self.steady.close()
+        self.fast_path.close()
         self._end_idleness()
         if not self._tick_scheduled and not self._stopped:
             self._tick_scheduled = True
@@ -881,14 +967,14 @@ class Consensus:
             return
         assert not self._ticking, "a tick inside a tick"
         self._ticking = True
-        self.steady.close()
+        self.fast_path.close()
         try:
             self._discount_lateness()
             self._gate.flush()  # the disk works while entries are applied
             started_s = self._time()
             self._core.doTick(0)
             self._discount_apply(self._time() - started_s)
-            self._gate.flush()
+            self._gate.flush()  # the term, the vote or the entry that the tick has added
             if self.observer is None:
                 self.elections.seek_vote()
             else:
@@ -904,34 +990,47 @@ class Consensus:
             self._note_changes()
 
     def _note_changes(self) -> None:
-        core, leader_id, is_ready = self._core, self.leader_id, self.is_ready
+        """Call `on_change` if role, term, leader, standby or the clock's verdict has changed."""
+        core = self._core
+        leader_id = self.leader_id
+        is_ready = self.is_ready
         self._update_standby()
         standby = core.standby_id, self.is_standby, self.observer is None
         view = (core.state, core.term, leader_id, standby, is_ready, self.clock.is_wrong)
         if view == self._last_view:
-            self._review_way()
+            self._review_fast_path()
             return
-        self.steady.close()
+        self.fast_path.close()
         if self._led_term and not core.is_leader:
-            for peer_id in self.network.connected:
-                self._remember_acknowledged(peer_id)
-            self._timer.stepped_down(self._time())
-            self._note_end_of_own_term()
-            text = "no longer the leader (term %d); the others were last heard %s ms ago"
-            logger.log(
-                self._stall_level(), text, core.term, [max(ms, 0) for ms in core.silences_ms]
-            )
+            self._stopped_leading()
         elif core.is_leader and not self._led_term:
-            self._note_end_of_term()
-            self._timer.leads(self._time())
-            logger.info("leader of term %d", core.term)
+            self._started_leading()
         if self.leader_id not in (None, self._last_leader):
             self._last_leader = self.leader_id
             self.leader_changes += 1
-        self._last_view, self._was_ready = view, is_ready
+        self._last_view = view
+        self._was_ready = is_ready
         self._led_term = core.term if core.is_leader else 0
         self._or_fail(self._on_change)
-        self._review_way()
+        self._review_fast_path()
+
+    def _started_leading(self) -> None:
+        self._note_end_of_term()
+        self._timer.leads(self._time())
+        logger.info("leader of term %d", self._core.term)
+
+    def _stopped_leading(self) -> None:
+        for peer_id in self.network.connected:
+            self._remember_acknowledged(peer_id)
+        self._timer.stepped_down(self._time())
+        self._note_end_of_own_term()
+        logger.log(
+            self._stall_level(),
+            "no longer the leader (term %d); the others were last heard %s ms ago",
+            self._core.term,
+            # After `expect_silence`, a peer counts as heard in the future.
+            [max(ms, 0) for ms in self._core.silences_ms],
+        )
 
     def _note_end_of_term(self) -> None:
         """Call before this node forgets the leader that it has followed."""
@@ -940,7 +1039,8 @@ class Consensus:
             self.ended_term = EndedTerm(term, self._followed_id, heard_s, self._timer.cause)
 
     def _note_end_of_own_term(self) -> None:
-        node_id, silence_s = self._settings.node_id, max(self.majority_silence_s, 0.0)
+        node_id = self._settings.node_id
+        silence_s = max(self.majority_silence_s, 0.0)
         lacked_majority = silence_s > self._settings.suspect_after_ms / 1000
         if lacked_majority:
             self._timer.cause = f"node {node_id} lost its majority"
@@ -959,23 +1059,25 @@ class Consensus:
         if core.standby_id != self._settings.node_id:
             self.is_standby = False
         elif self.is_standby:
-            self.is_standby = self._time() - self._leader_position[2] <= _LEADER_SILENCE_S
+            _, _, heard_s = self._leader_position
+            self.is_standby = self._time() - heard_s <= _LEADER_SILENCE_S
         else:
             self.is_standby = self.behind_leader == 0
 
     # --- stalls ---
 
     def _discount_lateness(self) -> None:
+        """A beat that is overdue shows that the event loop of this node has stalled."""
         now_s = self._time()
         if (late_s := now_s - self._beat_due_s) > STALL_S:
-            self._beat_due_s = now_s
+            self._beat_due_s = now_s  # so that this stall is discounted only once
             self._discount(late_s)
 
     def _discount_apply(self, took_s: float) -> None:
         """Loading 100,000 accounts keeps every member busy for a second, and for longer on a
         slower machine or on the leader, which has clients to serve."""
         if took_s > STALL_S:
-            self._beat_due_s += took_s
+            self._beat_due_s += took_s  # so that the next beat does not discount it again
             self._discount(took_s)
             self._timer.expect_silence(self._time() + PEER_STALL_FACTOR * took_s)
             self._core.expect_silence(PEER_STALL_FACTOR * took_s)

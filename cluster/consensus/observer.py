@@ -81,7 +81,11 @@ class Observer:
         """The highest commit index of any node at the start of each recent round."""
         self._asked_in_round: int | None = None
         """The round of the request that is not answered yet."""
-        self._is_gathering = self._is_fetching = self._stopped = False
+        self._is_gathering = False
+        """The next request waits for `_GATHER_S`."""
+        self._is_fetching = False
+        """A snapshot is arriving from the source."""
+        self._stopped = False
 
     def stop(self) -> None:
         """Send no further request."""
@@ -184,11 +188,11 @@ class Observer:
     def _note_position(self, peer_id: int, message: Message) -> None:
         values = [message[name] for name in NodePosition._fields[:-1]]
         self.positions[peer_id] = NodePosition._make([*values, self._runtime.time()])
-        asked, known = self._asked_in_round, self._core.commit_index
-        is_later = asked is not None and message["round"] > asked
+        is_later = self._asked_in_round is not None and message["round"] > self._asked_in_round
+        has_more = message["commit_index"] > self._core.commit_index
         if self.source is None:
             self._choose_source()
-        elif peer_id == self.source and is_later and message["commit_index"] > known:
+        elif peer_id == self.source and is_later and has_more:
             # The source has answered a later question: it has offered a snapshot, or has dropped
             # the request. A long answer on a slow link is not requested twice.
             self._asked_in_round = None
@@ -208,14 +212,19 @@ class Observer:
         if self.source not in choices:
             # Observers that lose their source together choose different ones.
             source = choices[self._node_id % len(choices)] if choices else None
-            self.source, self._asked_in_round, self._is_fetching = source, None, False
+            self.source = source
+            self._asked_in_round = None
+            self._is_fetching = False
             if source is not None:
                 logger.info("observing node %d from entry %d", source, self._core.commit_index + 1)
 
     def _rank(self, node_id: int) -> int:
         """Return 0 for the preferred kind of voter, 1 for the other kind, 2 for an observer."""
         position = self.positions[node_id]
-        return int((position.leader == node_id) != self.is_awaited) if position.votes else 2
+        if not position.votes:
+            return 2
+        is_leader = position.leader == node_id
+        return 0 if is_leader == self.is_awaited else 1
 
     # --- entries ---
 
@@ -233,23 +242,31 @@ class Observer:
 
     def _take(self, peer_id: int, message: Message) -> None:
         """Write and apply the entries after the commit index. An answer may come twice or late."""
-        core, before, entries = self._core, message["prevLogIdx"], message["entries"]
+        core = self._core
+        entries = message["entries"]
+        before = message["prevLogIdx"]
         known = core.commit_index
-        if not before <= known < before + len(entries):
+        has_next_entry = before <= known < before + len(entries)
+        if not has_next_entry:
             return
         if not self._gate.has_room():
             self._asked_in_round = None
             return
         new = entries[known - before :]
-        term = entries[known - before - 1][2] if known > before else message["prevLogTerm"]
-        self._check_history(peer_id, known, term)
-        core.learn_term(new[-1][2])
+        _, last_index, last_term = new[-1]
+        if known > before:
+            _, _, term_of_known = entries[known - before - 1]
+        else:
+            term_of_known = message["prevLogTerm"]
+        self._check_history(peer_id, known, term_of_known)
+        core.learn_term(last_term)
         self._learn_term_of_source(message)
         for entry in new:
             self._write(*entry)
-        core.commit(new[-1][1])
+        core.commit(last_index)
         self._gate.flush(at_once=self.is_awaited)
-        self._asked_in_round, self._is_fetching = None, False
+        self._asked_in_round = None
+        self._is_fetching = False
         if self.is_awaited or (self.behind_leader or 0) > len(new):
             self.ask()
         elif not self._is_gathering:
@@ -301,6 +318,7 @@ class Observer:
         journal = self._journal
         if journal.term_at(index) != term:
             if index <= journal.last_index and is_void(journal, index):
+                # E3: the commit index must be on the disk before the void entry is deleted.
                 self._core.commit(index - 1)
                 journal.drop_uncommitted()
             journal.deleteEntriesFrom(index - journal.first_index)

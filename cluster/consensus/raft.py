@@ -133,6 +133,7 @@ class RaftCore(stock.SyncObj):  # type: ignore[misc]
         self._peers = {node: _Peer(str(node)) for node in voters}
         own = self._peers.pop(settings.node_id, _Peer(str(settings.node_id)))
         self._others_needed = (len(self._peers) + 1) // 2
+        """The peers that form a majority with this node."""
         transport = Transport(None, None, [])
         transport.send = lambda peer, message: reply(int(peer), message)
         configuration = SyncObjConf(
@@ -145,7 +146,7 @@ class RaftCore(stock.SyncObj):  # type: ignore[misc]
             connectionTimeout=_NEVER_S * 3,
             leaderFallbackTimeout=self._fallback_s,
             dynamicMembershipChange=False,
-            logCompactionMinEntries=1 << 60,
+            logCompactionMinEntries=1 << 60,  # cluster/snapshots trims the journal
             logCompactionMinTime=1 << 60,
             useFork=False,
             journalFile=journal,
@@ -165,12 +166,14 @@ class RaftCore(stock.SyncObj):  # type: ignore[misc]
     def append(self, payload: bytes) -> None:
         """On the leader: log a batch and send it to each peer that lacks nothing else. The other
         peers get it from `send_entries`."""
-        journal, next_indexes = self._journal, self._next_indexes
+        journal = self._journal
+        next_indexes = self._next_indexes
         if len(payload) > _ANNOUNCING_BYTES_MAX and self.has_unannounced_commit:
             self.send_entries()
         index = journal.last_index + 1
         journal.add(_BATCH + payload, index, self.term)
-        message, sent = self._message(index, [journal.entry(index)]), 0
+        message = self._message(index, [journal.entry(index)])
+        sent = 0
         for peer in self._SyncObj__connectedNodes:
             if next_indexes[peer] == index and self._network.backlog(peer) <= _BACKLOG_BYTES_MAX:
                 next_indexes[peer] = index + 1
@@ -187,7 +190,8 @@ class RaftCore(stock.SyncObj):  # type: ignore[misc]
     def follows(self, peer_id: int, message: Message) -> bool:
         """Whether an append_entries comes from this node's leader and continues its log with at
         most one entry."""
-        journal, entries = self._journal, message["entries"]
+        journal = self._journal
+        entries = message["entries"]
         return (
             self._SyncObj__raftLeader == peer_id
             and self.state == _FOLLOWER
@@ -224,6 +228,7 @@ class RaftCore(stock.SyncObj):  # type: ignore[misc]
         E2: nothing after a stop entry is committed. Story: (1) node 1 has committed the stop entry
         8, and leads the new voters; (2) node 2 inherits 8, commits its empty 9 with node 3, and
         takes orders; (3) the exchange has two logs."""
+        # The peer in place `_others_needed` completes a majority with the leader.
         held = sorted(self.match_indexes.values(), reverse=True)
         if not self.is_leader or len(held) < self._others_needed:
             return False
@@ -261,8 +266,10 @@ class RaftCore(stock.SyncObj):  # type: ignore[misc]
             self._on_commit()
             if self.has_unannounced_commit and self._may_take_long():
                 self.send_entries()
-        first, size = self.applied_index + 1, 0
-        for index in range(first, min(self.commit_index, first + _APPLY_ENTRIES - 1) + 1):
+        first = self.applied_index + 1
+        last = min(self.commit_index, first + _APPLY_ENTRIES - 1)
+        size = 0
+        for index in range(first, last + 1):
             command, _, term = self._journal.entry(index)
             if command[:1] == _BATCH:
                 self._apply(index, term, command[1:])
@@ -352,8 +359,8 @@ class RaftCore(stock.SyncObj):  # type: ignore[misc]
         now_s: float = stock.monotonicTime()
         if now_s > self._SyncObj__newAppendEntriesTime or self.has_unannounced_commit:
             return False
-        heard_s = sorted(self._heard_s.values())[-self._others_needed]
-        return heard_s > now_s - self._fallback_s
+        majority_heard_s = sorted(self._heard_s.values())[-self._others_needed]
+        return majority_heard_s > now_s - self._fallback_s
 
     def campaign(self) -> None:
         """Expire the election timeout: the next tick raises the term and requests votes."""
@@ -394,7 +401,8 @@ class RaftCore(stock.SyncObj):  # type: ignore[misc]
     def majority_silence_s(self) -> float:
         """Time since a majority last answered this node as a leader."""
         now_s: float = stock.monotonicTime()
-        return now_s - min(sorted(self._heard_s.values())[-self._others_needed :], default=now_s)
+        latest_answers_s = sorted(self._heard_s.values())[-self._others_needed :]
+        return now_s - min(latest_answers_s, default=now_s)
 
     @property
     def silences_ms(self) -> list[int]:

@@ -110,7 +110,7 @@ class PeerNetwork:
         self._peers = tuple(peer for peer in sorted(addresses) if peer != node_id)
         self._links: dict[int, _Link] = {}
         self.by_peer: Mapping[int, PeerLink] = self._links
-        self.steady = NO_FAST_PATH
+        self.fast_path = NO_FAST_PATH
         self._has_lost_link = asyncio.Event()
         self._unknown: ConnectionSlots[_Link] = ConnectionSlots(_UNKNOWN_CONNECTIONS_MAX)
         """Connections from outside that have not introduced themselves."""
@@ -462,15 +462,17 @@ class _Link(PeerLink):
             self.transport.write(self._network.hello(self.dials, self.epoch))
 
     def data_received(self, data: bytes) -> None:
-        steady = self._network.steady
-        if not (data := steady.peer_data(self, data)):
+        fast_path = self._network.fast_path
+        if not (data := fast_path.peer_data(self, data)):
             return
         self.last_received_s = self._time()
         try:
             for body in self._reader.feed(data):
                 if self.peer_id is None:
                     self._introduce(body)
-                elif body != _PING_BODY and not steady.peer_frame(self.peer_id, self.epoch, body):
+                elif body == _PING_BODY:
+                    continue
+                elif not fast_path.peer_frame(self.peer_id, self.epoch, body):
                     self._network.on_message(self.peer_id, self.epoch, decode_raft_message(body))
         except CodecError as error:
             if self.peer_id is None:

@@ -98,7 +98,7 @@ def add_fast_path(
         *(core.applier, core.clock, core.events, core.replica, core.sequencer, core.upgrades),
         *(core.leadership, core.leadership._timer, port, port.slots, port.subscriptions),
     )
-    way = _with_classes(kind or native.core.FastPath)(
+    fast_path = _with_classes(kind or native.core.FastPath)(
         **{type(part).__name__: part for part in map(native.with_all_slots, parts)},
         **_CONSTANTS,
         node_id=core.node_id,
@@ -125,7 +125,8 @@ def add_fast_path(
         submitted_sessions=native.core.submitted_sessions,
         shapes=port.read_commands._shapes,
     )
-    consensus.steady = consensus.links.steady = consensus._gate.steady = port.steady = way
+    consensus.fast_path = consensus.links.fast_path = consensus._gate.fast_path = fast_path
+    port.fast_path = fast_path
 
 
 @functools.cache

@@ -449,7 +449,7 @@ class Node:
             "cpu_of_hashes_s": round(self._forks.cpu_s["hash"], 3),
             "executed_commands": replica.executed_commands,
             "python_commands": replica.python_commands,
-            "steady_entry_count": raft.steady.entries,
+            "steady_entry_count": raft.fast_path.entries,
             "service_metrics": replica.service.metrics(),
             "duplicate_commands": replica.duplicate_commands,
             "fenced_frames": replica.fenced_frames,

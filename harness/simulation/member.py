@@ -621,7 +621,7 @@ class _DiskThread:
         if self.member.disk_hangs:
             self.submit(job)
         else:
-            way = None if self.member.core is None else self.member.core.raft.steady
+            way = None if self.member.core is None else self.member.core.raft.fast_path
             self.done(job, self._write(job, getattr(way, "write", None)))
 
     def close(self) -> None:

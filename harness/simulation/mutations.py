@@ -1041,7 +1041,7 @@ def _in_core(rule: str, story: str, file_name: str, old: str, new: str, **more: 
     )
 
 
-_OPENS_EARLY = (consensus.Consensus, "_review_way", edited(" and has_role", ""))
+_OPENS_EARLY = (consensus.Consensus, "_review_fast_path", edited(" and has_role", ""))
 """The way opens only after the leader has committed an entry of its term, which hides two rules."""
 
 STEADY = (
@@ -1141,7 +1141,7 @@ STEADY = (
         "core: A20",
         "the way opens for a node that lost its disk, and acknowledges entries",
         consensus.Consensus,
-        "_review_way",
+        "_review_fast_path",
         edited(" and self.elections.may_vote", ""),
         is_steady=True,
     ),

@@ -63,7 +63,7 @@ class SimulatedNetwork:
     def __post_init__(self) -> None:
         self.epochs: dict[int, int] = {}
         self.by_peer: dict[int, PeerLink] = {}
-        self.steady = NO_FAST_PATH
+        self.fast_path = NO_FAST_PATH
         self.refusals: dict[int, str] = {}
         self.peers: Collection[int] | None = None
         """The nodes that it knows, once the membership has changed."""
@@ -116,7 +116,8 @@ class SimulatedNetwork:
         """A message, if its connection still stands."""
         if self.fabric.keeps_first_messages:
             self.opened(peer_id, epoch)
-        if self.epochs.get(peer_id) == epoch and not self.steady.peer_frame(peer_id, epoch, body):
+        is_current = self.epochs.get(peer_id) == epoch
+        if is_current and not self.fast_path.peer_frame(peer_id, epoch, body):
             self.on_message(peer_id, epoch, decode_raft_message(body))
 
 

@@ -112,7 +112,7 @@ class Wire:
         for end, link, frame in self.rng.choices(self.recent, k=count):
             damaged = damaged_frame(self.rng, frame)
             self.counts["offered"] += 1
-            if end.steady.peer_frame(link.peer_id, link.epoch, damaged[4:]):
+            if end.fast_path.peer_frame(link.peer_id, link.epoch, damaged[4:]):
                 decode_raft_message(damaged[4:])
 
     def from_client(self, pipe: Pipe, data: bytes) -> None:

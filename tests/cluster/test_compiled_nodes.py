@@ -109,7 +109,7 @@ async def test_a_sync_that_fails_on_the_fast_path_stops_the_node(tmp_path, faili
             OpenSession(CommandKind.OPEN_SESSION, "CLIENT1", "gateway", False, False)
         )
         await trader.enter(20)
-        await until(lambda: all(each.core.raft.steady.entries for each in nodes), "all are steady")
+        await until(lambda: all(each.core.raft.fast_path.entries for each in nodes), "fast paths")
 
         node = next(each for each in nodes if each.core.is_ready == (failing == "leader"))
         journal = node.core.raft.journal
