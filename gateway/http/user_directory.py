@@ -5,20 +5,31 @@ from __future__ import annotations
 import asyncio
 from collections import deque
 from collections.abc import Callable, Iterable
-from typing import Any, Final
+from typing import Final, TypeAlias
 
 from replicated_exchange.cluster.client import ClientRefused, ClusterClient, EventBatch, QueueFull
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.gateway.http.errors import ApiError, Code
 from replicated_exchange.gateway.http.user_table import UserTable
+from replicated_exchange.oms import wire
 from replicated_exchange.oms.commands import (
+    AddOwnKey,
+    AddPasskey,
+    ChangeOwnAddress,
     ChangePassword,
+    CloseOwnAccount,
     Command,
     CommandKind,
     EndLogin,
     QueryUsers,
+    RemovePasskey,
+    RenamePasskey,
+    ResetOwnAccount,
+    RevokeOwnKey,
     SetFactor,
+    SignUp,
     UseCode,
+    UsePasskey,
 )
 from replicated_exchange.oms.events import Event, EventKind, UsersReported
 from replicated_exchange.oms.queries import catalog
@@ -28,10 +39,26 @@ CONFIRMATION_S: Final = 5.0
 """How long a request waits for the exchange to confirm a change."""
 _USERS_REPORTED: Final = int(EventKind.USERS_REPORTED)
 
+Attempt: TypeAlias = (
+    AddOwnKey
+    | AddPasskey
+    | ChangeOwnAddress
+    | CloseOwnAccount
+    | RemovePasskey
+    | RenamePasskey
+    | ResetOwnAccount
+    | RevokeOwnKey
+    | SetFactor
+    | SignUp
+    | UseCode
+    | UsePasskey
+)
+"""The commands that have an `attempt_id`, which the UsersReported of their change repeats."""
+
 
 def has_last_users(events: Iterable[Event], request_id: str) -> bool:
     """Whether the answer to a QueryUsers ends with one of these events."""
-    answers = (UsersReported(*each) for each in events if each[0] == _USERS_REPORTED)
+    answers = (wire.read(UsersReported, each) for each in events if each[0] == _USERS_REPORTED)
     return any(each.request_id == request_id and not each.remaining for each in answers)
 
 
@@ -83,7 +110,7 @@ class UserDirectory:
         changed: list[User] = []
         for _, event in batch.events:
             if event[0] == _USERS_REPORTED:
-                report = UsersReported(*event)
+                report = wire.read(UsersReported, event)
                 users = [User(*row) for row in report.users]
                 if report.request_id in self._confirmed:
                     self._confirmed[report.request_id] = users[0]
@@ -147,7 +174,7 @@ class UserDirectory:
         """The first fields of a command about a user's second factors."""
         return int(kind), self.owner, user.name, user.generation, system.token_hex(8)
 
-    async def request(self, command: Any) -> User | None:
+    async def request(self, command: Attempt) -> User | None:
         """Send a command with an `attempt_id`. Returns the user as this very command has left it;
         None if it has changed nothing."""
         self._confirmed[command.attempt_id] = None

@@ -53,6 +53,12 @@ def is_wrong_choice(problem: str) -> bool:
     return _CHOICE.fullmatch(problem) is not None
 
 
+def has_wrong_choice(error: Exception, field: str) -> bool:
+    """Whether an error of msgspec says that this field has none of its allowed values."""
+    problem, path = located(str(error))
+    return path == field and is_wrong_choice(problem)
+
+
 def sentence(problem: str, path: str, query: Mapping[str, str]) -> str:
     """Name the field and its rule. The text repeats a parameter of the URL, but of a body, which
     may hold a password, only a wrong choice."""

@@ -25,6 +25,7 @@ from replicated_exchange.gateway.all_partitions.nodes import (
 from replicated_exchange.gateway.http.endpoint import Access, Call, Route
 from replicated_exchange.gateway.http.errors import ApiError, Code
 from replicated_exchange.gateway.operations.facts import PartitionQuery, change_number, partition_in
+from replicated_exchange.oms import wire
 from replicated_exchange.oms.accounts.limits import (
     HIGHEST_VALUE,
     LIMIT_TABLE,
@@ -40,6 +41,7 @@ from replicated_exchange.oms.commands import (
     ApproveChange,
     Command,
     CommandKind,
+    FullAdjustCash,
     ResetFactor,
     SetStatus,
 )
@@ -244,7 +246,7 @@ class Actions:
 
         def done(events: list[Event]) -> str:
             actions = (each for each in events if each[0] == EventKind.TRADING_ACTION)
-            changed = {TradingAction(*each).symbol for each in actions}
+            changed = {wire.read(TradingAction, each).symbol for each in actions}
             if any(each[0] == EventKind.OPENING_HELD for each in events) and not changed:
                 return "nothing has changed"
             if self.has_partitions and not asked.symbol:
@@ -273,7 +275,9 @@ class Actions:
         who = f"{asked.scope} {asked.name}".strip() + where
 
         def done(events: list[Event]) -> str:
-            now = next(StatusSet(*each) for each in events if each[0] == EventKind.STATUS_SET)
+            now = next(
+                wire.read(StatusSet, each) for each in events if each[0] == EventKind.STATUS_SET
+            )
             text = f"{who} is {Status(now.status).name.lower()}"
             if now.status != status:
                 text += f", because the {'firm' if now.by_firm else 'exchange'} has set that status"
@@ -306,7 +310,8 @@ class Actions:
         def done(events: list[Event]) -> str:
             if self.has_partitions:  # the event has only the cash at home
                 return f"{money_text(command.amount)} is booked for {asked.account}"
-            cash = next(CashAdjusted(*e).cash for e in events if e[0] == EventKind.CASH_ADJUSTED)
+            adjusted = next(each for each in events if each[0] == EventKind.CASH_ADJUSTED)
+            cash = wire.read(CashAdjusted, adjusted).cash
             return f"{asked.account} has {money_text(cash)} in cash"
 
         command = AdjustCash(CommandKind.ADJUST_CASH, asked.account, _units(asked.amount))
@@ -319,18 +324,21 @@ class Actions:
         if asked.askFirst and doubts:
             return Outcome("nothing was booked", question=doubts)
         is_forced = asked.force and bool(facts["by_limit"])
-        guards = (asked.reference, is_forced) if asked.reference or is_forced else ()
-        outcome = await self.give(call, (*command, *guards), done)
+        if asked.reference or is_forced:
+            command = FullAdjustCash(
+                command.kind, command.account, command.amount, asked.reference, is_forced
+            )
+        outcome = await self.give(call, command, done)
         if not asked.force:
             outcome.text += "".join(f"; warning: {each}" for each in facts["warnings"])
         return outcome
 
-    async def _payment_facts(self, command: Command, reference: str) -> Any:
+    async def _payment_facts(self, command: AdjustCash, reference: str) -> Any:
         """The nodes of release 0.3 have no such query. If none answers, `give` reports it."""
-        values = int(command[0]), *command[1:], reference
+        values = int(command.kind), command.account, command.amount, reference
         ask = partial(admin.ask_leader, self._nodes, tls=self._tls)
         try:
-            loss = command[2] < 0 and await admin.unheld_loss(self._nodes, tls=self._tls)
+            loss = command.amount < 0 and await admin.unheld_loss(self._nodes, tls=self._tls)
             return {**await catalog.PAYMENT.ask(ask, *values), "unheld_loss": loss}
         except admin.Unreachable:
             return {"warnings": [], "by_limit": ""}

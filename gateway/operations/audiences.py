@@ -11,8 +11,9 @@ from typing import TYPE_CHECKING
 
 from replicated_exchange.cluster.codec import GRANT, MEMBERS
 from replicated_exchange.cluster.replication.replica import Action
+from replicated_exchange.oms import wire
 from replicated_exchange.oms.audience import Audience
-from replicated_exchange.oms.commands import CommandKind
+from replicated_exchange.oms.commands import ApproveChange, CommandKind
 from replicated_exchange.oms.operators.records import Record
 from replicated_exchange.oms.operators.table import audience_of
 
@@ -31,7 +32,8 @@ def audiences_of(actions: Iterable[Action]) -> Iterator[Audience]:
         if kind in (GRANT, MEMBERS):
             audience = Audience.ALL_ROLES
         elif kind == CommandKind.APPROVE_CHANGE:
-            audience = proposed.get(action.command[1], audience_of(action.command))
+            number = wire.read(ApproveChange, action.command).number
+            audience = proposed.get(number, audience_of(action.command))
         else:
             audience = audience_of(action.command)
             if record.change:

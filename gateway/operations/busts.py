@@ -13,6 +13,7 @@ from replicated_exchange.gateway.operations.actions import Actions, Outcome, Rea
 from replicated_exchange.gateway.operations.lookup import Lookup
 from replicated_exchange.gateway.records.log_search import Readers
 from replicated_exchange.gateway.records.trade_history import KINDS, WHY_NOT, TradeHistory
+from replicated_exchange.oms import wire
 from replicated_exchange.oms.commands import BustTrade, Command, CommandKind
 from replicated_exchange.oms.events import BustRefusal, BustRefused, Event, EventKind, TradeBusted
 from replicated_exchange.oms.price import money_text
@@ -79,11 +80,13 @@ class Busts:
 def _check(events: list[Event]) -> None:
     for event in events:
         if event[0] == EventKind.BUST_REFUSED:
-            refused = BustRefused(*event)
+            refused = wire.read(BustRefused, event)
             raise _Refused(refused.match_number, refused.refusal)
 
 
 def _done(events: list[Event]) -> str:
-    trade = next(TradeBusted(*each) for each in events if each[0] == EventKind.TRADE_BUSTED)
+    trade = next(
+        wire.read(TradeBusted, each) for each in events if each[0] == EventKind.TRADE_BUSTED
+    )
     what = f"{trade.quantity:,} {trade.symbol} at {money_text(trade.price)}"
     return f"trade {trade.match_number} is busted: {what}"

@@ -23,7 +23,14 @@ from replicated_exchange.gateway.operations.compliance import (
 )
 from replicated_exchange.gateway.operations.facts import Facts, PageQuery
 from replicated_exchange.gateway.operations.lookup import Name
-from replicated_exchange.oms.commands import Command, CommandKind, NoteSurveillance, SetKycStates
+from replicated_exchange.oms import wire
+from replicated_exchange.oms.commands import (
+    Command,
+    CommandKind,
+    FullSetKycStates,
+    NoteSurveillance,
+    SetKycStates,
+)
 from replicated_exchange.oms.events import Event, EventKind, KycStateSet
 from replicated_exchange.oms.events.kyc import KycState
 from replicated_exchange.oms.events.users import UserRole
@@ -259,15 +266,16 @@ class Cases:
             raise ApiError(Code.COMMAND_REFUSED, f"{name} is {state}, and not under review")
 
         def done(events: list[Event]) -> str:
-            changes = (KycStateSet(*e) for e in events if e[0] == EventKind.KYC_STATE_SET)
+            changes = (wire.read(KycStateSet, e) for e in events if e[0] == EventKind.KYC_STATE_SET)
             orders = 0 if self._actions.has_partitions else sum(each.orders for each in changes)
             return f"{name} is {wanted}" + f"; open orders being canceled: {orders:,}" * (
                 orders > 0
             )
 
         command = SetKycStates(CommandKind.SET_KYC_STATES, ((name, int(states[wanted])),))
-        seen = () if facts.get("last_finding") is None else ((call.body.lastFinding,),)
-        return await self._give(call, (*command, *seen), done)
+        if facts.get("last_finding") is not None:
+            command = FullSetKycStates(command.kind, command.rows, (call.body.lastFinding,))
+        return await self._give(call, command, done)
 
     async def _give(
         self, call: Call, command: Command, done: Callable[[list[Event]], str]

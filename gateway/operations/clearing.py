@@ -15,7 +15,7 @@ from replicated_exchange.gateway.operations.actions import Actions, Outcome, Rea
 from replicated_exchange.gateway.operations.lookup import ROWS, Lookup, Name
 from replicated_exchange.gateway.records.log_search import Readers
 from replicated_exchange.gateway.records.store_search import AskStore
-from replicated_exchange.oms.commands import CommandKind, Settle
+from replicated_exchange.oms.commands import BuyIn, CommandKind, SellOut, Settle
 from replicated_exchange.oms.events import Event, EventKind
 from replicated_exchange.oms.price import money_text, parse_price
 from replicated_exchange.oms.queries import catalog
@@ -183,12 +183,19 @@ class Clearing:
         return outcome
 
     async def _buy_in(self, call: Call) -> Outcome:
-        return await self._close_out(call, CommandKind.BUY_IN, "BuyIn", "bought in")
+        return await self._close_out(call, CommandKind.BUY_IN, BuyIn, "BuyIn", "bought in")
 
     async def _sell_out(self, call: Call) -> Outcome:
-        return await self._close_out(call, CommandKind.SELL_OUT, "SellOut", "sold out")
+        return await self._close_out(call, CommandKind.SELL_OUT, SellOut, "SellOut", "sold out")
 
-    async def _close_out(self, call: Call, kind: int, input_name: str, verb: str) -> Outcome:
+    async def _close_out(
+        self,
+        call: Call,
+        kind: int,
+        command_class: type[BuyIn | SellOut],
+        input_name: str,
+        verb: str,
+    ) -> Outcome:
         asked: Purchase = call.body
         if not (price := parse_price(asked.price)):
             raise ApiError(
@@ -211,8 +218,10 @@ class Clearing:
             what = f"{asked.quantity:,} {asked.symbol} at {money_text(price)}"
             return f"{verb} {what} for {asked.account}"
 
-        terms = asked.account, asked.symbol, asked.quantity, price, asked.reference
-        outcome = await self._actions.give(call, (kind, *terms), done)
+        command = command_class(
+            kind, asked.account, asked.symbol, asked.quantity, price, asked.reference
+        )
+        outcome = await self._actions.give(call, command, done)
         await self._catch_up()
         return outcome
 

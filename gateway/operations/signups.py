@@ -18,7 +18,12 @@ from replicated_exchange.gateway.http.errors import ApiError, Code
 from replicated_exchange.gateway.operations.actions import Actions, Outcome, Reason
 from replicated_exchange.gateway.operations.facts import Facts, PageQuery
 from replicated_exchange.gateway.web.signup.digests import code_digest, new_code
-from replicated_exchange.oms.commands import AddInvitations, CommandKind, RevokeInvitation
+from replicated_exchange.oms import wire
+from replicated_exchange.oms.commands import (
+    CommandKind,
+    FullAddInvitations,
+    RevokeInvitation,
+)
 from replicated_exchange.oms.queries import catalog
 from replicated_exchange.oms.state.competition import TEAMS_MAX
 from replicated_exchange.oms.state.signups import SignupRules, invitation_id
@@ -154,10 +159,18 @@ class Signups:
         asked: NewCode = call.body
         url, code = self._enabled().public_url, new_code()
         digest, end_s = code_digest(code), int(system.time()) + asked.days * _DAY_S
-        terms = ((digest, ""),), asked.uses, end_s, asked.note.strip()
-        command = *AddInvitations(CommandKind.ADD_INVITATIONS, *terms), *[True] * asked.ranking
+        command = FullAddInvitations(
+            CommandKind.ADD_INVITATIONS,
+            codes=((digest, ""),),
+            uses=asked.uses,
+            end_s=end_s,
+            note=asked.note.strip(),
+            has_ranking=asked.ranking,
+        )
         made = {"id": invitation_id(digest), "code": code, "link": f"{url}/#invitation={code}"}
-        outcome = await self._actions.give(call, command, lambda _: f"code {made['id']} is made")
+        outcome = await self._actions.give(
+            call, wire.trimmed(command), lambda _: f"code {made['id']} is made"
+        )
         return {**msgspec.to_builtins(outcome), **made}
 
     async def _revoke(self, call: Call) -> Outcome:

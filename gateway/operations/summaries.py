@@ -10,7 +10,8 @@ import re
 from collections.abc import Sequence
 from typing import Final
 
-from replicated_exchange.oms.commands import Command, CommandKind
+from replicated_exchange.oms import wire
+from replicated_exchange.oms.commands import Command, CommandKind, FullAddReferenceData
 from replicated_exchange.oms.operators.declaration import EFFECT, WARNING
 from replicated_exchange.oms.operators.market import STATE_VERBS
 from replicated_exchange.oms.operators.records import AND_MORE
@@ -74,10 +75,25 @@ def _additions(command: Command) -> list[str]:
     """For a command whose record is lost, as when only its event is left."""
     if not command or command[0] != CommandKind.ADD_REFERENCE_DATA:
         return []
-    counts = zip(command[1:], ("instruments", "accounts", "sessions"), strict=False)
-    tables = (() if isinstance(rows, int) else rows for rows in command[1:])
-    counted = [f"{rows:,} {what}" for rows, what in counts if rows and isinstance(rows, int)]
-    return [*addition_lines((command[0], *tables)), *counted]
+    added = wire.read(FullAddReferenceData, command)
+    tables = {
+        "instruments": added.instruments,
+        "accounts": added.accounts,
+        "sessions": added.sessions,
+    }
+    counted = [f"{rows:,} {what}" for what, rows in tables.items() if rows and _is_length(rows)]
+    kept = added._replace(
+        instruments=() if _is_length(added.instruments) else added.instruments,
+        accounts=() if _is_length(added.accounts) else added.accounts,
+        sessions=() if _is_length(added.sessions) else added.sessions,
+        funds=() if _is_length(added.funds) else added.funds,
+    )
+    return [*addition_lines(kept), *counted]
+
+
+def _is_length(table: object) -> bool:
+    """The audit trail keeps only the length of a long table."""
+    return isinstance(table, int)
 
 
 def _shorter(line: str) -> str:

@@ -27,6 +27,7 @@ from replicated_exchange.gateway.web.order_entry import (
     WebOrderEntry,
     new_name,
 )
+from replicated_exchange.oms import wire
 from replicated_exchange.oms.commands import (
     Command,
     CommandKind,
@@ -39,6 +40,7 @@ from replicated_exchange.oms.queries import catalog
 from replicated_exchange.oms.state.replicated_configuration import ReplicatedConfiguration
 from replicated_exchange.oms.state.users import User, web_session
 from replicated_exchange.oms.state.work import ORDERS_PER_PAGE
+from replicated_exchange.oms.wire import EventRecord
 
 _ASKED_TOGETHER: Final = 64
 """Accounts whose queries are under way at a time."""
@@ -58,7 +60,7 @@ class Accounts:
         self._upgrading: asyncio.Task[None] | None = None
         self._marking: asyncio.Task[None] | None = None
         self._turns = asyncio.Semaphore(_ASKED_TOGETHER)
-        entry.on_event[EventKind.ACCOUNT_DESCRIBED] = self._on_description
+        entry.on_kind[EventKind.ACCOUNT_DESCRIBED] = self._on_description
         users.on_change.append(self._on_users)
 
     async def catch_up(self) -> None:
@@ -143,7 +145,7 @@ class Accounts:
             self._follow()
 
     def _on_description(self, event: Event) -> None:
-        described = AccountDescribed(*event)
+        described = wire.read(AccountDescribed, event)
         name = self._orders.describe(described)
         if self._orders.add_sessions(name, described.sessions):
             self._journal.set_listed(name, False)
@@ -181,9 +183,9 @@ class Accounts:
         keys: set[int] = set()
         last_key, is_done = 0, False
 
-        def take(seq: int, time_ns: int, event: Event) -> None:
+        def take(seq: int, time_ns: int, listed: EventRecord) -> None:
             nonlocal last_key, is_done
-            listed = OrderListed(*event)
+            assert isinstance(listed, OrderListed), f"{listed} answers a list of orders"
             if listed.order_id:
                 keys.add(last_key := listed.order_id)
                 self._journal.take_listed(seq, time_ns, session, listed)
@@ -192,15 +194,25 @@ class Accounts:
                 is_done = True
 
         while not is_done:
-            head = int(CommandKind.QUERY_ACCOUNT_ORDERS), web_session(account), 0
-            name = new_name()
+            query = QueryAccountOrders(
+                int(CommandKind.QUERY_ACCOUNT_ORDERS),
+                web_session(account),
+                msg_seq_num=0,
+                request_id=new_name(),
+                of_session=session,
+                after_order_id=last_key,
+                order_ids=(),
+            )
             before = last_key
-            await self._ask(QueryAccountOrders(*head, name, session, last_key, ()), name, take)
+            await self._ask(query, query.request_id, take)
             if not is_done and last_key == before:  # a partition has yet to learn of the account
                 await asyncio.tasks.sleep(_PAUSE_S)
 
     async def _ask(
-        self, command: Command, name: str, on_event: Callable[[int, int, Event], None] | None = None
+        self,
+        command: Command,
+        name: str,
+        on_event: Callable[[int, int, EventRecord], None] | None = None,
     ) -> None:
         """Send a query as soon as that is possible, and wait for its answer."""
         while True:

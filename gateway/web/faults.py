@@ -22,8 +22,17 @@ from replicated_exchange.gateway.http.authentication import Authentication
 from replicated_exchange.gateway.http.endpoint import Call, Handler, Route
 from replicated_exchange.gateway.http.errors import ApiError, Code
 from replicated_exchange.gateway.web.order_entry import NotSent, Submit, WebOrderEntry
-from replicated_exchange.oms.commands import Command, CommandKind, EnterNotionalOrder, ProvokeOrder
-from replicated_exchange.oms.events import EventKind, OrderProvoked, RejectReason
+from replicated_exchange.oms import wire
+from replicated_exchange.oms.commands import (
+    ClosePosition,
+    Command,
+    CommandKind,
+    EnterNotionalOrder,
+    FullEnterFilledOrder,
+    FullEnterOrder,
+    ProvokeOrder,
+)
+from replicated_exchange.oms.events import EventKind, FaultOrdered, OrderProvoked, RejectReason
 from replicated_exchange.oms.faults import Fault, FaultName, web_problem, web_status
 from replicated_exchange.oms.state.users import web_session
 
@@ -51,7 +60,6 @@ _REJECTIONS: Final[dict[int, Callable[[str], ApiError]]] = {
     503: partial(ApiError, Code.EXCHANGE_AWAY, headers=_RETRY),
 }
 _ON_REQUEST: Final = "on request of the test exchange's operator"
-_NOTIONAL_PRICE: Final = EnterNotionalOrder._fields.index("price")
 _CONNECT_S: Final = 2.0
 
 
@@ -94,12 +102,22 @@ class WebFaults:
 
     def _on_batch(self, cluster: ClusterClient, batch: EventBatch) -> None:
         for seq, event in batch.events:
-            if event[0] == EventKind.FAULT_ORDERED and event[1].startswith(_WEB):
-                faults = self._faults.setdefault(event[1], _AccountFaults(event[1]))
-                if (entry := faults.add(seq, Fault(*event[2:]))).state is State.PENDING:
-                    self._start(cluster, faults, entry)
-            elif event[0] == EventKind.ORDER_PROVOKED and event[1] in self._faults:
-                self._faults[event[1]].note_answer(OrderProvoked(*event))
+            if event[0] == EventKind.FAULT_ORDERED:
+                self._on_fault(cluster, seq, wire.read(FaultOrdered, event))
+            elif event[0] == EventKind.ORDER_PROVOKED:
+                provoked = wire.read(OrderProvoked, event)
+                if provoked.owner in self._faults:
+                    self._faults[provoked.owner].note_answer(provoked)
+
+    def _on_fault(self, cluster: ClusterClient, seq: int, event: FaultOrdered) -> None:
+        if not event.owner.startswith(_WEB):
+            return
+        faults = self._faults.setdefault(event.owner, _AccountFaults(event.owner))
+        fault = Fault(
+            event.name, event.variant, event.times, event.amount, event.subject, event.text
+        )
+        if (entry := faults.add(seq, fault)).state is State.PENDING:
+            self._start(cluster, faults, entry)
 
     def _start(self, cluster: ClusterClient, faults: _AccountFaults, entry: Entry) -> None:
         """Produce a fault, unless it waits for a request."""
@@ -152,7 +170,7 @@ class WebFaults:
         is_copy: Callable[[], Awaitable[bool]],
     ) -> Submit | None:
         """See WebOrderEntry.meet_faults. A copy keeps the result of the first request."""
-        faults = self._faults.get(command[1])
+        faults = self._faults.get(wire.session_of(command))
         if faults is None or not (faults.open or faults.waiting):
             return None
         if faults.waiting >= DELAYED_MAX:
@@ -198,26 +216,50 @@ class WebFaults:
 
 def _enter(cluster: ClusterClient, faults: FaultList, name: str, command: Command) -> int:
     """Submit an order, with the fill that waits for it."""
-    kind, session, *fields = command
     if (entry := faults.first(FaultName.FILL)) is None:
         return cluster.submit(command)
-    if kind == CommandKind.ENTER_ORDER:
-        head = int(CommandKind.ENTER_FILLED_ORDER), session, entry.number, entry.fault.amount
-        command = (*head, *fields)
-    number = cluster.submit(command)
+    order = wire.read_command(command)
+    number = cluster.submit(_filled(order, entry) if isinstance(order, FullEnterOrder) else command)
     entry.state = State.SUBMITTED
-    is_for_amount = kind == CommandKind.ENTER_NOTIONAL_ORDER and not command[_NOTIONAL_PRICE]
-    if is_for_amount or kind == CommandKind.CLOSE_POSITION:
+    is_for_amount = isinstance(order, EnterNotionalOrder) and not order.price
+    if is_for_amount or isinstance(order, ClosePosition):
         advice = "let another account offer the shares, or send a market order with a quantity"
         faults.end(entry, State.REFUSED, f"the exchange sizes order {name} itself: {advice}")
-    elif kind != CommandKind.ENTER_ORDER:
+    elif not isinstance(order, FullEnterOrder):
         _provoke_order(cluster, faults, entry, name)
     return number
 
 
+def _filled(order: FullEnterOrder, entry: Entry) -> FullEnterFilledOrder:
+    return FullEnterFilledOrder(
+        int(CommandKind.ENTER_FILLED_ORDER),
+        order.session,
+        fault_number=entry.number,
+        fill_quantity=entry.fault.amount,
+        msg_seq_num=order.msg_seq_num,
+        account=order.account,
+        cl_ord_id=order.cl_ord_id,
+        symbol=order.symbol,
+        side=order.side,
+        order_type=order.order_type,
+        time_in_force=order.time_in_force,
+        quantity=order.quantity,
+        price=order.price,
+        terms=order.terms,
+        memo=order.memo,
+    )
+
+
 def _provoke_order(cluster: ClusterClient, faults: FaultList, entry: Entry, name: str) -> None:
-    head, fault = (int(CommandKind.PROVOKE_ORDER), faults.session, entry.number), entry.fault
+    command = ProvokeOrder(
+        int(CommandKind.PROVOKE_ORDER),
+        faults.session,
+        fault_number=entry.number,
+        cl_ord_id=name,
+        quantity=entry.fault.amount,
+        is_cancel=entry.fault.name == FaultName.CANCEL,
+    )
     try:
-        cluster.submit(ProvokeOrder(*head, name, fault.amount, fault.name == FaultName.CANCEL))
+        cluster.submit(command)
     except (QueueFull, ClientRefused):
         faults.end(entry, State.REFUSED, "the gateway's queue is full: try again")

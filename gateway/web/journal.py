@@ -14,7 +14,7 @@ from collections.abc import Callable, Container
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
-from typing import Any, Final, TypeVar
+from typing import Final, TypeVar
 
 import msgspec
 
@@ -54,25 +54,29 @@ from replicated_exchange.gateway.web.journal_tables import (
 )
 from replicated_exchange.gateway.web.memos import is_of_a_named_change
 from replicated_exchange.gateway.web.orders import (
-    LISTED,
     ORDER_EVENTS,
     REJECTED,
+    REPORT_CLASSES,
     Account,
     Change,
     Order,
     Orders,
+    as_listed,
 )
+from replicated_exchange.oms import wire
 from replicated_exchange.oms.accounts.statement import KINDS, Statement
 from replicated_exchange.oms.events import (
     AccountDescribed,
+    CancelPending,
     CancelRejected,
     Event,
     EventKind,
     OrderListed,
     OrdersCanceled,
     RejectReason,
+    SessionRestored,
 )
-from replicated_exchange.oms.events.table import decode
+from replicated_exchange.oms.events.table import owner_of
 from replicated_exchange.oms.state.users import web_session
 
 WRITE_INTERVAL_S: Final = 0.5
@@ -82,7 +86,6 @@ _DAY_NS: Final = 86_400 * 1_000_000_000
 _DROP_INTERVAL_S: Final = 600.0
 IDLE_ACCOUNTS = 10_000
 """After so many accounts have been loaded, the journal looks for idle ones."""
-_ORDER_FIELDS: Final = OrderListed._fields.index("request_id")
 _CARRIED: Final = "carried "
 """With a web session and a name: the fact that `is_carried` reports."""
 
@@ -232,7 +235,8 @@ class Journal:
         if event[0] in ORDER_EVENTS and event[0] != REJECTED and type(self._rows[rows]) is Fact:
             # The exchange lists only open orders, so a filled one would count as canceled.
             with suppress(Exception):  # the same bug
-                self.take_listed(seq, time_ns, event[1], _as_listed(event))
+                report = wire.read(REPORT_CLASSES[event[0]], event)
+                self.take_listed(seq, time_ns, report.owner, as_listed(report))
         return None
 
     def doubt(self, name: str, seq: int, error: Exception) -> None:
@@ -259,18 +263,20 @@ class Journal:
             self._post(seq, time_ns, event)
         elif kind == EventKind.TRADING_DAY_STARTED:
             self._facts[DAY_SEQ], self._is_new_day = seq, True  # each session has this event
-            self._carry_names(event[1], keeps_others=False)
+            self._carry_names(owner_of(event), keeps_others=False)
         elif kind == EventKind.TRADING_DAY_ENDED:  # a request may overtake the next day's start
-            self._carry_names(event[1], keeps_others=True)
+            self._carry_names(owner_of(event), keeps_others=True)
             if time_ns != self.ended_ns:
                 self.ended_ns, self._ended_seq = time_ns, seq
                 self._set(ENDED_NS, time_ns)
-        elif kind in (EventKind.CANCEL_REJECTED, EventKind.ORDERS_CANCELED):
-            self._take_answer(seq, time_ns, decode(event))
+        elif kind == EventKind.CANCEL_REJECTED:
+            self._take_answer(seq, time_ns, wire.read(CancelRejected, event))
+        elif kind == EventKind.ORDERS_CANCELED:
+            self._take_answer(seq, time_ns, wire.read(OrdersCanceled, event))
         elif kind == EventKind.CANCEL_PENDING:
             self._take_pending_cancel(seq, time_ns, event)
         elif kind == EventKind.SESSION_RESTORED:
-            restored = decode(event)
+            restored = wire.read(SessionRestored, event)
             self.gaps.add(Gap(restored.last_event_seq, restored.next_event_seq))
         return None
 
@@ -392,7 +398,8 @@ class Journal:
     def _post(self, seq: int, time_ns: int, event: Event) -> None:
         """Continue a statement. An answer to DescribeAccount gives it the true balances, which the
         gateway asks for when it starts to serve an account, and for each new session."""
-        said = AccountDescribed(*event) if event[0] == EventKind.ACCOUNT_DESCRIBED else None
+        is_described = event[0] == EventKind.ACCOUNT_DESCRIBED
+        said = wire.read(AccountDescribed, event) if is_described else None
         if said is not None and not (said.request_id and said.is_counted):
             return
         if (account := self.orders.of_event(event)) is None:
@@ -445,8 +452,9 @@ class Journal:
         account = self.orders.of_event(event)
         if account is None:
             return
-        self._rows += self.orders.note_pending_cancel(seq, time_ns, decode(event))
-        if event[1] == web_session(account.name):
+        pending = wire.read(CancelPending, event)
+        self._rows += self.orders.note_pending_cancel(seq, time_ns, pending)
+        if pending.owner == web_session(account.name):
             self._rows.append(NamedAnswer(seq, time_ns, account.name, tables.PENDING_CANCEL, event))
 
     def _store(self, connection: sqlite3.Connection, rows: list[Row]) -> None:
@@ -469,12 +477,6 @@ def _decoding(
         return query(connection)
     except (msgspec.DecodeError, UnicodeDecodeError) as error:
         raise sqlite3.DatabaseError(f"a row cannot be decoded: {error}") from error
-
-
-def _as_listed(event: Event) -> OrderListed:
-    """The state of an order, from the fields with which all its events start."""
-    values: list[Any] = [LISTED, *event[1:_ORDER_FIELDS], "", 0, 0]
-    return OrderListed(*values)
 
 
 def _progress(order: Order) -> tuple[object, ...]:

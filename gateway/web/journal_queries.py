@@ -28,6 +28,7 @@ from replicated_exchange.gateway.web.journal_tables import (
     shelf_of,
 )
 from replicated_exchange.gateway.web.orders import ADOPTED, Order
+from replicated_exchange.oms import wire
 from replicated_exchange.oms.accounts.statement import CASH, Line, lines_ending_at, with_opening
 from replicated_exchange.oms.events import (
     CancelPending,
@@ -358,7 +359,7 @@ def _lines(
 def _fill(seq: int, time_ns: int, version: int, blob: bytes) -> Fill:
     values = event_in(blob)
     is_away = values[0] == EventKind.ORDER_EXECUTED_AWAY
-    event = OrderExecutedAway(*values) if is_away else OrderExecuted(*values)
+    event = wire.read(OrderExecutedAway, values) if is_away else wire.read(OrderExecuted, values)
     return Fill(
         *(seq, time_ns, event.order_id, version, event.cl_ord_id, event.symbol, event.side),
         *(event.last_qty, event.last_price, event.cum_qty, event.leaves_qty, event.ord_status),

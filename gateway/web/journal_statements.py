@@ -13,6 +13,7 @@ from typing import Any, Final, NamedTuple
 import msgspec
 
 from replicated_exchange.cluster.storage.database import insert_rows
+from replicated_exchange.oms import wire
 from replicated_exchange.oms.accounts.limits import clamped
 from replicated_exchange.oms.accounts.statement import BOOKINGS, CASH, FEE, Line, Statement
 from replicated_exchange.oms.events import (
@@ -111,7 +112,7 @@ def store(connection: sqlite3.Connection, posted: Sequence[Posted]) -> None:
         balances = clamped(last.cash), clamped(last.position)
         rows.append((last.event_seq, account, _shelf(event, last), is_stated, *balances))
         if kind == _BUSTED:
-            busted.append((ExecutionBusted(*event).execution_seq,))
+            busted.append((wire.read(ExecutionBusted, event).execution_seq,))
         elif kind not in FILLS:
             text = "INSERT INTO events VALUES (?, ?, ?, 0, 0, 0, NULL, NULL, 0, ?)"
             blob = _pack([_fitting(line) for line in lines] if is_stated else event)
@@ -124,7 +125,8 @@ def store(connection: sqlite3.Connection, posted: Sequence[Posted]) -> None:
 
 def _shelf(event: Event, last: Line) -> int:
     if event[0] in BOOKINGS and (last.amount or last.quantity):
-        return shelf_of(AccountBooked(*event).reason, moves_shares=last.quantity != 0)
+        booked = wire.read(AccountBooked, event)
+        return shelf_of(booked.reason, moves_shares=last.quantity != 0)
     is_fee = event[0] in FILLS and last.reason == FEE
     return shelf_of(BookingReason.FEE, moves_shares=False) if is_fee else 0
 

@@ -26,11 +26,10 @@ from replicated_exchange.cluster.storage.database import (
 from replicated_exchange.gateway.web import journal_names as names
 from replicated_exchange.gateway.web import journal_statements as statements
 from replicated_exchange.gateway.web.journal_statements import Posted
-from replicated_exchange.gateway.web.orders import BUSTED, LISTED, Change, Order
+from replicated_exchange.gateway.web.orders import LISTED, Change, Order
 from replicated_exchange.matching.types import BUY
 from replicated_exchange.oms.commands import as_tuples
-from replicated_exchange.oms.events import Event, OrdStatus
-from replicated_exchange.oms.events.table import decode
+from replicated_exchange.oms.events import Event, ExecutionBusted, OrdStatus
 from replicated_exchange.oms.state.users import web_session
 
 SUPERSEDED: Final = 5
@@ -238,11 +237,11 @@ def store(connection: sqlite3.Connection, rows: list[Row]) -> None:
     for change in changes:
         if change.fill_ns:
             counts[change.order.account, change.order.symbol, FILLS] += 1
-        elif change.event and change.event[0] == BUSTED:
+        elif isinstance(change.report, ExecutionBusted):
             text = (
                 "UPDATE events SET fill_symbol = NULL WHERE sequence = ? AND fill_symbol NOT NULL"
             )
-            busted = connection.execute(text, (decode(change.event).execution_seq,)).rowcount
+            busted = connection.execute(text, (change.report.execution_seq,)).rowcount
             counts[change.order.account, change.order.symbol, FILLS] -= busted
     _count(connection, counts)
     if posted := [row for row in rows if type(row) is Posted]:
@@ -250,7 +249,9 @@ def store(connection: sqlite3.Connection, rows: list[Row]) -> None:
     for row in rows if len(rows) > len(changes) + len(posted) else ():
         if type(row) is NamedAnswer:
             text = "INSERT INTO events VALUES (?, ?, ?, 0, 0, 0, ?, NULL, 0, ?)"
-            connection.execute(text, (*row[:-1], _pack(row.event)))
+            connection.execute(
+                text, (row.seq, row.time_ns, row.account, row.name, _pack(row.event))
+            )
             named.append((row.seq, row.account, row.name))
         elif type(row) is Fact and row.value:
             connection.execute("REPLACE INTO facts VALUES (?, ?)", row)
@@ -280,7 +281,8 @@ def store_what_fits(connection: sqlite3.Connection, rows: list[Row]) -> list[tup
         if isinstance(row, Fact):
             raise error
         if isinstance(row, Change):  # the state of the order may fit without its event
-            _store_alone(connection, Change(row.seq, row.time_ns, (), row.order, row.before))
+            without_event = Change(row.seq, row.time_ns, (), None, row.order, row.before)
+            _store_alone(connection, without_event)
             store(connection, doubts(row.order.account, row.seq))
         failed.append((error, row.order.account if isinstance(row, Change) else row.account))
     return failed

@@ -9,7 +9,7 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Awaitable, Callable, Collection
 from itertools import islice
-from typing import Final, TypeVar
+from typing import TypeVar
 
 from msgspec.structs import replace
 
@@ -29,6 +29,7 @@ from replicated_exchange.gateway.web.old_lists import OldLists
 from replicated_exchange.gateway.web.order_entry import Request, WebOrderEntry, new_name
 from replicated_exchange.gateway.web.orders import ADOPTED, PENDING, Order
 from replicated_exchange.matching.types import BUY, MARKET, SELL
+from replicated_exchange.oms import wire
 from replicated_exchange.oms.accounts.statement import Line
 from replicated_exchange.oms.commands import (
     WHOLE_POSITION,
@@ -36,19 +37,17 @@ from replicated_exchange.oms.commands import (
     CommandKind,
     EnterLinkedOrders,
     EnterNotionalOrder,
-    EnterOrder,
+    FullEnterOrder,
     Leg,
     QueryAccount,
     QueryAccountOrders,
 )
-from replicated_exchange.oms.events import AccountReported, EventKind, OrderListed
+from replicated_exchange.oms.events import AccountReported, OrderListed
 from replicated_exchange.oms.linked_orders import Link
 from replicated_exchange.oms.state.users import web_session
 from replicated_exchange.oms.state.work import ORDERS_PER_PAGE
 from replicated_exchange.oms.terms import as_terms
 from replicated_exchange.protocols.event_positions import Position
-
-_ENTER_FIELDS: Final = len(EnterOrder._fields)
 
 Item = TypeVar("Item")
 
@@ -230,14 +229,21 @@ class Lookup:
         if not trailing or not self._entry.is_current:
             return orders
         terms: dict[int, tuple[int, ...]] = {}
-        head = int(CommandKind.QUERY_ACCOUNT_ORDERS), web_session(account), 0
         with contextlib.suppress(ApiError):
             for session, keys in trailing.items():
                 rest = iter(keys)
                 while some := tuple(islice(rest, ORDERS_PER_PAGE)):
-                    query = QueryAccountOrders(*head, new_name(), session, 0, some)
-                    for _, event in await self._entry.ask(query, query.request_id):
-                        listed = OrderListed(*event)
+                    query = QueryAccountOrders(
+                        int(CommandKind.QUERY_ACCOUNT_ORDERS),
+                        web_session(account),
+                        msg_seq_num=0,
+                        request_id=new_name(),
+                        of_session=session,
+                        after_order_id=0,
+                        order_ids=some,
+                    )
+                    for _, listed in await self._entry.ask(query, query.request_id):
+                        assert isinstance(listed, OrderListed), f"{listed} answers {query}"
                         terms[listed.order_id] = listed.terms
         return [
             replace(each, terms=terms[each.key]) if each.is_open and each.key in terms else each
@@ -274,40 +280,58 @@ class Lookup:
 def _pending(account: str, request: Request, positions: dict[str, int]) -> Order | None:
     """The order that a request asks for; None for a request of another kind. Where the exchange
     will choose side or quantity, they are those that the last known position gives."""
-    command = request.command
-    terms: tuple[int, ...] = ()
-    if command[0] == CommandKind.ENTER_ORDER:
-        asked = EnterOrder(*command[:_ENTER_FIELDS])
-        values = asked.side, asked.order_type, asked.time_in_force, asked.quantity, asked.price
-        symbol, terms = asked.symbol, command[_ENTER_FIELDS] or ()
-    elif command[0] == CommandKind.ENTER_LINKED_ORDERS:
-        first = Leg(*EnterLinkedOrders(*command).legs[0])
-        symbol, values, terms = first.symbol, first[3:8], first.terms
-    elif command[0] == CommandKind.ENTER_NOTIONAL_ORDER:
-        spent = EnterNotionalOrder(*command)
-        values = spent.side, spent.order_type, spent.time_in_force, 0, spent.price
-        symbol, terms = spent.symbol, spent.terms or ()
-    elif command[0] == CommandKind.CLOSE_POSITION:
-        closing = ClosePosition(*command[:-1])
-        symbol, held = closing.symbol, positions.get(closing.symbol, 0)
-        side = closing.side or (BUY if held < 0 else SELL)
-        quantity = closing.quantity or abs(held) * closing.percent // WHOLE_POSITION
-        values = side, MARKET, closing.time_in_force, quantity, 0
-    else:
-        return None
+    record = wire.read_command(request.command)
+    asked = Leg(*record.legs[0]) if isinstance(record, EnterLinkedOrders) else record
+    match asked:
+        case FullEnterOrder() | Leg() | EnterNotionalOrder():
+            side = asked.side
+            order_type = asked.order_type
+            quantity = 0 if isinstance(asked, EnterNotionalOrder) else asked.quantity
+            price = asked.price
+            terms = asked.terms or ()
+        case ClosePosition():
+            held = positions.get(asked.symbol, 0)
+            side = asked.side or (BUY if held < 0 else SELL)
+            order_type = MARKET
+            quantity = asked.quantity or abs(held) * asked.percent // WHOLE_POSITION
+            price = 0
+            terms = ()
+        case _:
+            return None
+    session, name = request.key
     sent_ns = system.time_ns() - int((system.monotonic() - request.sent_s) * 1e9)
-    progress = 0, 0, 0, PENDING
-    history = 0, sent_ns, 0, sent_ns, 0, 0, sent_ns
-    return Order(0, account, *request.key, symbol, *values, *progress, terms, 0, *history)
+    return Order(
+        key=0,
+        account=account,
+        session=session,
+        client_id=name,
+        symbol=asked.symbol,
+        side=side,
+        order_type=order_type,
+        time_in_force=asked.time_in_force,
+        quantity=quantity,
+        price=price,
+        cum_qty=0,
+        leaves_qty=0,
+        cum_value=0,
+        status=PENDING,
+        terms=terms,
+        reason=0,
+        seq=0,
+        time_ns=sent_ns,
+        entered_seq=0,
+        entered_ns=sent_ns,
+        version=0,
+        version_seq=0,
+        version_ns=sent_ns,
+    )
 
 
 async def numbered_report(entry: WebOrderEntry, account: str) -> tuple[int, AccountReported]:
     """The report of an account, and the number of its event. Raises ApiError without a majority."""
     query = QueryAccount(int(CommandKind.QUERY_ACCOUNT), web_session(account), 0, new_name())
     events = await entry.ask(query, query.request_id)
-    reports = [
-        AccountReported(*each) for _, each in events if each[0] == EventKind.ACCOUNT_REPORTED
-    ]
+    reports = [each for _, each in events if isinstance(each, AccountReported)]
     if not reports:
         raise ApiError(Code.NOT_FOUND, f"the exchange has no account {account}")
     positions = tuple(row for report in reports for row in report.positions)

@@ -23,11 +23,24 @@ from replicated_exchange.gateway.http.errors import ApiError, Code
 from replicated_exchange.gateway.outage import OutageMonitor, expire_stale
 from replicated_exchange.gateway.web.journal import Journal
 from replicated_exchange.gateway.web.memos import name_in
-from replicated_exchange.gateway.web.orders import DELAYED, LISTED, REPLACED, Change
+from replicated_exchange.gateway.web.orders import DELAYED, Change
+from replicated_exchange.oms import wire
 from replicated_exchange.oms.commands import Command, CommandKind, QueryOrder
-from replicated_exchange.oms.events import Event, EventKind
-from replicated_exchange.oms.events.table import decode
+from replicated_exchange.oms.events import (
+    AllocationAnswered,
+    CancelPending,
+    CancelRejected,
+    Event,
+    EventKind,
+    FirmRequestAnswered,
+    OrderListed,
+    OrderReplaced,
+    OrdersCanceled,
+)
+from replicated_exchange.oms.events.order_fields import OrderFields
+from replicated_exchange.oms.events.table import EVENT_TYPES, decode, owner_of
 from replicated_exchange.oms.state.users import web_session
+from replicated_exchange.oms.wire import EventRecord
 
 PATIENCE_S: Final = 10.0
 """How long a request waits for the exchange."""
@@ -35,12 +48,13 @@ DOUBT_S: Final = 2.0
 """With a command unanswered for this long, the gateway assumes that it may be missing events."""
 _RETRY: Final = {"Retry-After": "1"}
 _QUEUED: Final = "earlier requests of this account are still queued"
-_NAME: Final = 2
-"""Index of the request's name in most events that answer one."""
-_ALLOCATED: Final = int(EventKind.ALLOCATION_ANSWERED)
-_OF_THE_DAY: Final = int(EventKind.TRADING_DAY_STARTED), int(EventKind.TRADING_DAY_ENDED)
-_CANCEL_PENDING: Final = int(EventKind.CANCEL_PENDING)
-_NAMED_ELSEWHERE: Final = frozenset({LISTED, REPLACED, _ALLOCATED, _CANCEL_PENDING, *_OF_THE_DAY})
+_NAME_FIELDS: Final = {"cl_ord_id", "request_id", "change_id", "alloc_id"}
+_MAY_ANSWER: Final = frozenset(
+    kind for kind, row in EVENT_TYPES.items() if _NAME_FIELDS & set(row.tuple_class._fields)
+)
+"""The kinds that can have the name of a request. No other event needs to be converted."""
+_NAMED_APART: Final = OrderReplaced, CancelPending, OrderListed
+"""The order events whose request may have another name than the order."""
 
 _SESSION_WAITS: Final = int(EventKind.SESSION_WAITS)
 _SESSION_CONTINUES: Final = int(EventKind.SESSION_CONTINUES)
@@ -121,14 +135,14 @@ class Request:
         self.sent_s = sent_s
         self.arrived_s = 0.0
         """If not 0, the time from then to the answer goes into the metrics."""
-        self.events: list[tuple[int, Event]] = []
+        self.events: list[tuple[int, EventRecord]] = []
         self.changes: list[Change] = []
         self.waiters: list[asyncio.Future[bool]] = []
         self.answered_ns: int | None = None
         """The time of the batch that has completed the command."""
         self.last_kind = 0
         """If not 0, the request also waits for an event of this kind, which may come later."""
-        self.on_event: Callable[[int, int, Event], None] | None = None
+        self.on_event: Callable[[int, int, EventRecord], None] | None = None
         """Called with number, time and event, before the journal takes the next event."""
 
     def end_waits(self, *, is_answered: bool) -> None:
@@ -151,7 +165,7 @@ class WebOrderEntry:
         """Time of the last events, in ns since 1970."""
         self.on_batches: list[Callable[[EventBatch], None]] = []
         """Called with each batch, before the journal takes it."""
-        self.on_event: dict[int, Callable[[Event], None]] = {}
+        self.on_kind: dict[int, Callable[[Event], None]] = {}
         """Called with each event of a kind that changes no order, in its turn."""
         self.on_changes: list[Callable[[list[Change]], None]] = []
         """Called with the changes of each batch."""
@@ -199,14 +213,16 @@ class WebOrderEntry:
         time_ns = self.now_ns = batch.time_ns or self.now_ns
         changes: list[Change] = []
         released: list[Request] = []
-        requests, take = self._requests, self.journal.take
+        requests = self._requests
+        take = self.journal.take
+        record: EventRecord | None
         for seq, event in batch.events:
             kind = event[0]
             if kind == _SESSION_WAITS:
-                self._waiting.add(event[1])
+                self._waiting.add(owner_of(event))
                 continue
             if kind == _SESSION_CONTINUES:
-                self._waiting.discard(event[1])
+                self._waiting.discard(owner_of(event))
                 continue
             change = take(seq, time_ns, event)
             try:
@@ -214,20 +230,25 @@ class WebOrderEntry:
                     changes.append(change)
                     if kind == DELAYED or self._delayed:
                         released += self._note_delay(kind, change)
-                elif kind in self.on_event:
-                    self.on_event[kind](event)
-                name = _name_of(event) if kind in _NAMED_ELSEWHERE else event[_NAME]
-                request = requests.get((event[1], name))
+                    record = change.report
+                else:
+                    if kind in self.on_kind:
+                        self.on_kind[kind](event)
+                    record = decode(event) if kind in _MAY_ANSWER else None
+                if record is None:
+                    continue
+                session = record.owner
+                request = requests.get((session, _name_of(record)))
                 if request is None:
                     continue
-                request.events.append((seq, event))
+                request.events.append((seq, record))
                 if change is not None:
                     request.changes.append(change)
-                    if request.command[0] == _CANCEL and request in self._in_log.get(event[1], ()):
-                        self._in_log[event[1]].remove(request)  # it has passed the others
+                    if request.command[0] == _CANCEL and request in self._in_log.get(session, ()):
+                        self._in_log[session].remove(request)  # it has passed the others
                         self._unanswered.appendleft(request)
                 elif request.on_event is not None:
-                    request.on_event(seq, time_ns, event)
+                    request.on_event(seq, time_ns, record)
                 elif kind == request.last_kind:
                     request.last_kind = 0
                     if request.answered_ns is not None:
@@ -326,7 +347,7 @@ class WebOrderEntry:
     def send(self, command: Command, name: str, submit: Submit | None = None) -> Request:
         """Put a command of a web session into the log. No request of this name may be under way.
         Raises NotSent."""
-        key = (command[1], name)
+        key = (wire.session_of(command), name)
         assert key not in self._requests, f"{name} is under way already"
         waiting = self._in_log.get(key[0], ())
         if command[0] in _CANCELS and len(waiting) >= _WAITING_MAX:
@@ -357,7 +378,7 @@ class WebOrderEntry:
 
     async def ask(
         self, command: Command, name: str, *, changes: bool = False
-    ) -> list[tuple[int, Event]]:
+    ) -> list[tuple[int, EventRecord]]:
         """Send a command, and return the events with its name. Raises NotSent. Without an answer in
         time it raises Unanswered if the command `changes` something."""
         request = self.send(command, name)
@@ -367,7 +388,7 @@ class WebOrderEntry:
             raise Unanswered(
                 name, "check at this gateway whether it has taken effect before you send it again"
             )
-        cause = self._cause(command[1], "the exchange does not answer")
+        cause = self._cause(request.key[0], "the exchange does not answer")
         detail = f"{cause}, and this request changes nothing: send it again"
         raise ApiError(Code.EXCHANGE_AWAY, detail, headers=_RETRY)
 
@@ -392,13 +413,19 @@ class WebOrderEntry:
         return _QUEUED if session in self._waiting and self.is_current else otherwise
 
 
-def _name_of(event: Event) -> str:
-    """The name of the request that an event of _NAMED_ELSEWHERE answers."""
-    if event[0] == REPLACED:
-        replaced = decode(event)
-        return name_in(replaced.memo) or str(replaced.cl_ord_id)
-    if event[0] == _CANCEL_PENDING:
-        return str(decode(event).request)
-    if event[0] == _ALLOCATED:
-        return allocation_name(event[_NAME])
-    return str(decode(event).request_id) if event[0] == LISTED else ""
+def _name_of(event: EventRecord) -> str:
+    """The name of the request that an event answers; "" if it answers none."""
+    if isinstance(event, OrderFields):
+        if not isinstance(event, _NAMED_APART):
+            return event.cl_ord_id
+        if isinstance(event, OrderReplaced):
+            return name_in(event.memo) or event.cl_ord_id
+        return event.request if isinstance(event, CancelPending) else event.request_id
+    match event:
+        case CancelRejected() | OrdersCanceled():
+            return event.cl_ord_id
+        case AllocationAnswered():
+            return allocation_name(event.alloc_id)
+        case FirmRequestAnswered():
+            return event.change_id
+    return str(getattr(event, "request_id", ""))  # the answers to all queries have this field

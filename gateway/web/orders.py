@@ -9,27 +9,45 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
-from typing import Any, Final
+from typing import Any, Final, TypeAlias
 
 from msgspec import Struct
 from msgspec.structs import replace
 
 from replicated_exchange.matching.types import BUY, PEGGED
+from replicated_exchange.oms import wire
 from replicated_exchange.oms.events import (
     AccountDescribed,
     AdjustmentCause,
     CancelPending,
     Event,
     EventKind,
+    ExecutionBusted,
     OrderAccepted,
+    OrderActivated,
     OrderAdjusted,
     OrderCanceled,
+    OrderDelayed,
     OrderExecuted,
+    OrderExecutedAway,
+    OrderListed,
+    OrderModified,
+    OrderReduced,
     OrderRejected,
+    OrderReleased,
+    OrderReplaced,
+    OrderRestated,
+    OrderTriggered,
     OrdStatus,
     RejectReason,
 )
-from replicated_exchange.oms.events.table import ACCOUNT_AT, EVENT_TYPES, FILLS, ORDER_CHANGES
+from replicated_exchange.oms.events.order_fields import OrderFields
+from replicated_exchange.oms.events.table import (
+    EVENT_TYPES,
+    ORDER_CHANGES,
+    account_in,
+    owner_of,
+)
 from replicated_exchange.oms.linked_orders import Link
 from replicated_exchange.oms.sources import notional_in
 from replicated_exchange.oms.state.users import web_session
@@ -69,17 +87,29 @@ _TRIGGERS: Final[dict[int, int]] = {
     AdjustmentCause.ENTERS_BOOK: IS_TRIGGERED,
 }
 
-# Every order passes `Orders.apply`, which therefore reads events by position.
-_TERMS: Final = {
-    kind: EVENT_TYPES[kind].tuple_class._fields.index("terms") for kind in (*ORDER_EVENTS, LISTED)
+OrderReport: TypeAlias = (
+    OrderAccepted
+    | OrderExecuted
+    | OrderExecutedAway
+    | OrderCanceled
+    | OrderReplaced
+    | OrderRejected
+    | OrderReduced
+    | OrderModified
+    | OrderTriggered
+    | OrderRestated
+    | OrderDelayed
+    | OrderReleased
+    | OrderActivated
+    | OrderAdjusted
+    | ExecutionBusted
+    | OrderListed
+)
+"""The classes of ORDER_EVENTS, and OrderListed."""
+REPORT_CLASSES: Final[dict[int, Callable[..., OrderReport]]] = {
+    kind: EVENT_TYPES[kind].tuple_class for kind in (*ORDER_EVENTS, LISTED)
 }
-_LINK: Final = {kind: EVENT_TYPES[kind].tuple_class._fields.index("link") for kind in _TERMS}
-_MEMO: Final = OrderAccepted._fields.index("memo")
-_PRICE: Final = OrderAccepted._fields.index("price")
-_LAST_QTY: Final = OrderExecuted._fields.index("last_qty")
-_ORIG_CL_ORD_ID: Final = OrderCanceled._fields.index("orig_cl_ord_id")
-_CANCEL_REASON: Final = OrderCanceled._fields.index("reason")
-_REJECT_REASON: Final = OrderRejected._fields.index("reason")
+FILL_REPORTS: Final = OrderExecuted, OrderExecutedAway
 _WEB: Final = web_session("")
 _DUPLICATE: Final = int(RejectReason.DUPLICATE_CL_ORD_ID)
 _START_AN_ORDER: Final = (ACCEPTED, REJECTED)
@@ -163,6 +193,8 @@ class Change(Struct, frozen=True, gc=False):
     event: Event
     """() if the order was closed because the exchange no longer lists it, or if its cancel has
     become pending. Neither is an update of the order stream."""
+    report: OrderReport | None
+    """The same event with the names of its fields; None for (). The journal stores `event`."""
     order: Order
     before: Order | None
     fill_ns: int = 0
@@ -245,13 +277,16 @@ class Orders:
     def whose(self, event: Event) -> str:
         """The name of the account that an event concerns; "" if the event is ignored. A FIX session
         may trade for several accounts, so each of its events must name one that is followed."""
-        followed = self.client_sessions.get(event[1])
+        session = owner_of(event)
+        followed = self.client_sessions.get(session)
         if followed is None:
-            return self.name_of(event[1])
-        if event[0] == REJECTED and event[_REJECT_REASON] == RejectReason.UNKNOWN_ACCOUNT:
-            own = str(OrderRejected(*event).limit)  # stated only by a session with one account
-            return own if own in followed else ""
-        name: str = event[ACCOUNT_AT[event[0]]] if event[0] in ACCOUNT_AT else ""
+            return self.name_of(session)
+        if event[0] == REJECTED:
+            rejected = wire.read(OrderRejected, event)
+            if rejected.reason == RejectReason.UNKNOWN_ACCOUNT:
+                own = str(rejected.limit)  # stated only by a session with one account
+                return own if own in followed else ""
+        name = account_in(event)
         if not name and len(followed) == 1:  # no order of a FIX gateway lacks its account
             (name,) = followed
         return name if name in followed else ""
@@ -278,34 +313,43 @@ class Orders:
     def apply(self, seq: int, time_ns: int, event: Event) -> Change | None:
         """Take one of ORDER_EVENTS, or an OrderListed whose owner is the order's session. Return
         None if it changes no order of these accounts."""
-        (kind, session, name, key, _, symbol, side, order_type, tif, quantity, price, cum_qty,
-         leaves_qty, cum_value, status) = event[:15]  # fmt: skip
         account = self.of_event(event)
         if account is None:
             return None
-        before, reason = None, 0
-        link = event[_LINK[kind]] if len(event) > _LINK[kind] else ()
-        if kind == REJECTED:
-            if link and not Link(*link).is_first and session == web_session(account.name):
+        kind = event[0]
+        report = wire.read(REPORT_CLASSES[kind], event)
+        key = report.order_id
+        name = report.cl_ord_id
+        price = report.price
+        status = report.ord_status
+        terms = report.terms
+        link = report.link
+        before = None
+        reason = 0
+        if isinstance(report, OrderRejected):
+            if link and not Link(*link).is_first and report.owner == web_session(account.name):
                 return None  # the client has sent one request, and gets one rejection
-            key, reason = -seq, event[_REJECT_REASON]
+            key = -seq
+            reason = report.reason
             if reason == _DUPLICATE:
                 return None  # the name belongs to another request
         elif kind != ACCEPTED:
             before = account.open_orders.get(key) or self._closed.get(key) or self._stored(key)
-            if kind == CANCELED:
-                name, reason = event[_ORIG_CL_ORD_ID] or name, event[_CANCEL_REASON]
-        terms = event[_TERMS[kind]] if len(event) > _TERMS[kind] else ()
+            if isinstance(report, OrderCanceled):
+                name = report.orig_cl_ord_id or name  # cl_ord_id is then that of the request
+                reason = report.reason
         if before is not None and kind != REPLACED:
-            terms, own_ns = terms or before.terms, max(time_ns, before.time_ns)
+            terms = terms or before.terms
+            own_ns = max(time_ns, before.time_ns)
             version, version_seq, version_ns = before.version, before.version_seq, before.version_ns
             replaces = before.replaces
-            if order_type == PEGGED and kind != LISTED:
+            if report.order_type == PEGGED and kind != LISTED:
                 price = before.price  # the event has the price that the order has followed to
             if kind == BUSTED or (kind == EXECUTED_AWAY and before.status not in _OPEN):
                 # For an order that the nodes have forgotten, it has the name of the last execution.
                 name, reason = before.client_id, before.reason
-                event = (kind, session, name, *event[3:])
+                report = report._replace(cl_ord_id=name)
+                event = wire.as_long_as(event, report)
                 if status == OrdStatus.FILLED:
                     reason = 0  # the new fill of a correction has completed it again
                 elif before.status == OrdStatus.FILLED:
@@ -313,39 +357,44 @@ class Orders:
         else:
             own_ns = version_ns = max(time_ns, account.last_version_us * 1_000 + 1_000)
             account.last_version_us = own_ns // 1_000
-            version, version_seq = seq if kind in _START_A_VERSION else ADOPTED + key, seq
+            version = seq if kind in _START_A_VERSION else ADOPTED + key
+            version_seq = seq
             replaces = 0 if before is None else before.version
         if before is None:
-            entered_seq, entered_ns, is_adopted = seq, own_ns, kind not in _START_AN_ORDER
+            entered_seq, entered_ns = seq, own_ns
+            is_adopted = kind not in _START_AN_ORDER
             first_id = ""
-            notional = notional_in(event[_MEMO]) if kind == ACCEPTED and len(event) > _MEMO else 0
+            notional = notional_in(report.memo) if isinstance(report, OrderAccepted) else 0
         else:
             entered_seq, entered_ns = before.entered_seq, before.entered_ns
-            is_adopted, first_id = before.is_adopted, before.first_id
-            link, notional = link or before.link, 0 if kind == REPLACED else before.notional
+            is_adopted = before.is_adopted
+            first_id = before.first_id
+            link = link or before.link
+            notional = 0 if kind == REPLACED else before.notional
             if name != before.client_id and not first_id:
                 first_id = before.client_id
         order = Order(
-            key, account.name, session, name, symbol, side, order_type, tif, quantity, price,
-            cum_qty, leaves_qty, cum_value, status, terms, reason, seq, own_ns,
+            key, account.name, report.owner, name, report.symbol, report.side, report.order_type,
+            report.time_in_force, report.quantity, price,
+            report.cum_qty, report.leaves_qty, report.cum_value, status, terms, reason, seq, own_ns,
             entered_seq, entered_ns, version, version_seq, version_ns, replaces, 0, is_adopted,
             first_id, link, notional, before is not None and before.is_canceling,
-            trigger_after(event, before) if terms else 0,
+            trigger_after(report, before) if terms else 0,
         )  # fmt: skip
         if status in _OPEN:
             account.open_orders[key] = order
         else:
             account.open_orders.pop(key, None)
             self._closed[key] = order
-        if kind not in FILLS:
-            return Change(seq, time_ns, event, order, before)
+        if not isinstance(report, FILL_REPORTS):
+            return Change(seq, time_ns, event, report, order, before)
         fill_ns = max(own_ns, account.last_fill_us * 1_000 + 1_000)
         account.last_fill_us = fill_ns // 1_000
         position = None
         if (positions := account.positions) is not None:
-            shares = event[_LAST_QTY] if side == BUY else -event[_LAST_QTY]
-            position = positions[symbol] = positions.get(symbol, 0) + shares
-        return Change(seq, time_ns, event, order, before, fill_ns, position)
+            shares = report.last_qty if report.side == BUY else -report.last_qty
+            position = positions[report.symbol] = positions.get(report.symbol, 0) + shares
+        return Change(seq, time_ns, event, report, order, before, fill_ns, position)
 
     def note_pending_cancel(self, seq: int, time_ns: int, pending: CancelPending) -> list[Change]:
         """Mark an open order whose cancel waits for other venues."""
@@ -353,7 +402,7 @@ class Orders:
         if (before := open_orders.get(pending.order_id)) is None:
             return []
         order = open_orders[before.key] = replace(before, is_canceling=True)
-        return [Change(seq, time_ns, (), order, before)]
+        return [Change(seq, time_ns, (), None, order, before)]
 
     def close_unlisted(
         self, seq: int, time_ns: int, account: str, session: str, keys: set[int]
@@ -371,7 +420,7 @@ class Orders:
                     seq=seq,
                     time_ns=max(time_ns, before.time_ns),
                 )
-                changes.append(Change(seq, time_ns, (), order, before))
+                changes.append(Change(seq, time_ns, (), None, order, before))
         return changes
 
     def describe(self, described: AccountDescribed) -> str:
@@ -391,16 +440,41 @@ class Orders:
         return name
 
 
-def trigger_after(event: Event, before: Order | None = None) -> int:
+def trigger_after(report: OrderReport, before: Order | None = None) -> int:
     """Order.trigger after an event. An order with a new limit reports again if it still waits."""
     trigger = before.trigger if before else 0
-    if event[0] == ADJUSTED:
-        return _TRIGGERS.get(OrderAdjusted(*event).cause, trigger)
-    is_moved = before and trigger and event[0] == REPLACED and event[_PRICE] != before.price
-    return IS_TRIGGERED if event[0] == TRIGGERED or is_moved else trigger
+    if isinstance(report, OrderAdjusted):
+        return _TRIGGERS.get(report.cause, trigger)
+    is_moved = before and trigger and report.kind == REPLACED and report.price != before.price
+    return IS_TRIGGERED if report.kind == TRIGGERED or is_moved else trigger
 
 
-def adopted(account: str, seq: int, time_ns: int, listed: Event) -> Order:
+def as_listed(report: OrderFields) -> OrderListed:
+    """The state of an order, from the fields that all its events have."""
+    return OrderListed(
+        kind=LISTED,
+        owner=report.owner,
+        cl_ord_id=report.cl_ord_id,
+        order_id=report.order_id,
+        account=report.account,
+        symbol=report.symbol,
+        side=report.side,
+        order_type=report.order_type,
+        time_in_force=report.time_in_force,
+        quantity=report.quantity,
+        price=report.price,
+        cum_qty=report.cum_qty,
+        leaves_qty=report.leaves_qty,
+        cum_value=report.cum_value,
+        ord_status=report.ord_status,
+        order_reference_number=report.order_reference_number,
+        request_id="",
+        total=0,
+        remaining=0,
+    )
+
+
+def adopted(account: str, seq: int, time_ns: int, listed: OrderListed) -> Order:
     """An order of a web session as far as one OrderListed describes it."""
     change = Orders(lambda _: None).apply(seq, time_ns, listed)
     assert change is not None, f"event {seq} is not of the web session of {account}"

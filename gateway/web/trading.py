@@ -12,7 +12,7 @@ import asyncio
 import contextlib
 from collections.abc import Callable, Sequence
 from functools import partial
-from typing import Any, Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple, TypeAlias
 
 from msgspec import Struct, structs
 
@@ -34,11 +34,12 @@ from replicated_exchange.gateway.web.order_entry import (
 )
 from replicated_exchange.gateway.web.orders import (
     ACCEPTED,
-    LISTED,
     REJECTED,
     Change,
     Order,
+    OrderReport,
     adopted,
+    as_listed,
     order_id_of,
 )
 from replicated_exchange.gateway.web.refusals import rejected
@@ -48,35 +49,38 @@ from replicated_exchange.oms.commands import (
     CancelOrderById,
     CancelOrders,
     ChangeOrder,
-    ClosePosition,
-    Command,
     CommandKind,
     EnterLinkedOrders,
     EnterNotionalOrder,
+    FullClosePosition,
+    FullEnterOrder,
     Leg,
 )
 from replicated_exchange.oms.events import (
-    ORDER_FIELDS,
+    CancelPending,
     CancelReason,
     CancelRejected,
     EventKind,
+    OrderAccepted,
     OrderRejected,
     OrderReplaced,
     OrdersCanceled,
     RejectReason,
 )
+from replicated_exchange.oms.events.order_fields import OrderFields
 from replicated_exchange.oms.events.table import decode
 from replicated_exchange.oms.linked_orders import Link
 from replicated_exchange.oms.sources import notional_in, with_auto_routing, with_notional
 from replicated_exchange.oms.state.repeats import REPEAT_NS
 from replicated_exchange.oms.state.users import web_session
 from replicated_exchange.oms.terms import KEPT, NO_TERMS, Instruction, Terms, as_terms
+from replicated_exchange.oms.wire import EventRecord
 
 _ENTER_ORDER: Final = int(CommandKind.ENTER_ORDER)
 _CANCEL_BY_ID: Final = int(CommandKind.CANCEL_ORDER_BY_ID)
 _CANCEL_ORDERS: Final = int(CommandKind.CANCEL_ORDERS)
 _NOT_OPEN: Final = (RejectReason.UNKNOWN_ORDER, RejectReason.TOO_LATE)
-_REFUSALS: Final = (REJECTED, int(EventKind.CANCEL_REJECTED), int(EventKind.ORDERS_CANCELED))
+_REFUSALS: Final = OrderRejected, CancelRejected, OrdersCanceled
 _RETURNED: Final = int(EventKind.ORDER_STATUS_REPORTED)
 """Answers an order whose name is of a day that has just ended (oms/trading/repeats.py)."""
 _BY_PERCENT: Final = int(Instruction.TRAIL_PERCENT)
@@ -99,7 +103,16 @@ _WITHOUT_NAME: Final[dict[int, str]] = {
 }
 """What a client does about an unanswered request whose name the gateway has chosen."""
 
-IsSame: TypeAlias = Callable[[Any], bool]
+_OrderCommand: TypeAlias = (
+    FullEnterOrder
+    | EnterNotionalOrder
+    | EnterLinkedOrders
+    | FullClosePosition
+    | ChangeOrder
+    | CancelOrderById
+    | CancelOrders
+)
+IsSame: TypeAlias = Callable[[EventRecord], bool]
 """Whether an event, the first answer to a name, belongs to a request like the present one."""
 
 
@@ -187,11 +200,40 @@ class Trading:
             return await self._enter_list(account, wanted, wanted.exits, own, bool(name), memo)
         session = web_session(account)
         terms = None if wanted.terms == NO_TERMS else tuple(wanted.terms)
-        command: Command = (_ENTER_ORDER, session, 0, "", own, *wanted[:6], terms, memo)
+        command: _OrderCommand
         if wanted.notional:
-            head = int(CommandKind.ENTER_NOTIONAL_ORDER), session, 0, own, *wanted[:4]
-            memo = with_notional(memo, wanted.notional)
-            command = EnterNotionalOrder(*head, wanted.notional, wanted.price, terms, memo, 0)
+            command = EnterNotionalOrder(
+                int(CommandKind.ENTER_NOTIONAL_ORDER),
+                session,
+                msg_seq_num=0,
+                cl_ord_id=own,
+                symbol=wanted.symbol,
+                side=wanted.side,
+                order_type=wanted.order_type,
+                time_in_force=wanted.time_in_force,
+                notional=wanted.notional,
+                price=wanted.price,
+                terms=terms,
+                memo=with_notional(memo, wanted.notional),
+                is_late=0,
+            )
+        else:
+            # Most orders come this way, and keywords would double the cost of the call.
+            command = FullEnterOrder(
+                _ENTER_ORDER,
+                session,
+                0,  # msg_seq_num
+                "",  # account: that of the session
+                own,
+                wanted.symbol,
+                wanted.side,
+                wanted.order_type,
+                wanted.time_in_force,
+                wanted.quantity,
+                wanted.price,
+                terms,
+                memo,
+            )
         is_same = partial(_is_same_order, wanted)
         if wanted.first_sent_ns is not None and (
             old := await self._entered_since(account, own, wanted.first_sent_ns, is_same)
@@ -212,21 +254,43 @@ class Trading:
         memo: bytes,
     ) -> Entered:
         """The name of the first order stands for the request."""
-        legs = exits.legs(Leg(name, "", *wanted[:6], tuple(wanted.terms), memo))
-        list_id, names = exits.list_id(name), {leg.cl_ord_id for leg in legs[1:]}
+        first_leg = Leg(
+            cl_ord_id=name,
+            account="",
+            symbol=wanted.symbol,
+            side=wanted.side,
+            order_type=wanted.order_type,
+            time_in_force=wanted.time_in_force,
+            quantity=wanted.quantity,
+            price=wanted.price,
+            terms=tuple(wanted.terms),
+            memo=memo,
+        )
+        legs = exits.legs(first_leg)
+        list_id = exits.list_id(name)
+        names = {leg.cl_ord_id for leg in legs[1:]}
         accepted: list[Order] = []
 
         def collect(changes: list[Change]) -> None:
             new = (each.order for each in changes if each.before is None)
             accepted.extend(order for order in new if order.client_id in names)
 
-        def is_same(first: Any) -> bool:
-            return _is_same_order(wanted, first) and Link(*first.link).list_id == list_id
+        def is_same(first: EventRecord) -> bool:
+            if not (isinstance(first, OrderReport) and _is_same_order(wanted, first)):
+                return False
+            return Link(*first.link).list_id == list_id
 
         if old := await self._entered_since(account, name, wanted.first_sent_ns, is_same):
             return old
-        head = int(CommandKind.ENTER_LINKED_ORDERS), web_session(account), 0, list_id
-        command = EnterLinkedOrders(*head, int(exits.order_class), legs, 0)
+        command = EnterLinkedOrders(
+            int(CommandKind.ENTER_LINKED_ORDERS),
+            web_session(account),
+            msg_seq_num=0,
+            list_id=list_id,
+            order_class=int(exits.order_class),
+            legs=legs,
+            is_late=0,
+        )
         self.entry.on_changes.append(collect)
         try:
             request = await self._send(command, name, is_same if is_named else None)
@@ -253,12 +317,22 @@ class Trading:
         """Enter a market order that cannot take a position past zero. The values are those of
         oms.commands.ClosePosition; without quantity and percent it is for the whole position."""
         own = name or new_name()
-        head = int(CommandKind.CLOSE_POSITION), web_session(account), 0, own, symbol
-        size = quantity, percent or (0 if quantity else WHOLE_POSITION)
-        command = (*ClosePosition(*head, side, time_in_force, *size, 0), with_auto_routing(memo))
+        command = FullClosePosition(
+            int(CommandKind.CLOSE_POSITION),
+            web_session(account),
+            msg_seq_num=0,
+            cl_ord_id=own,
+            symbol=symbol,
+            side=side,
+            time_in_force=time_in_force,
+            quantity=quantity,
+            percent=percent or (0 if quantity else WHOLE_POSITION),
+            is_late=0,
+            memo=with_auto_routing(memo),
+        )
 
-        def is_same(first: Any) -> bool:
-            if not hasattr(first, "order_type"):
+        def is_same(first: EventRecord) -> bool:
+            if not isinstance(first, OrderFields):
                 return False
             kind = first.symbol, first.order_type, first.time_in_force
             is_of_kind = kind == (symbol, MARKET, time_in_force)
@@ -312,8 +386,8 @@ class Trading:
         if use is None:
             if request is not None and request.changes and not _duplicate(request):
                 own = request.changes[0]  # a new day has started since the answer
-                if own.event[0] == REJECTED:
-                    raise rejected(decode(own.event), own.order.order_id)
+                if isinstance(own.report, OrderRejected):
+                    raise rejected(own.report, own.order.order_id)
             return _entered_long_ago(account, name, request, is_same)
         return await self._result_of(account, name, use, request, is_same)
 
@@ -345,10 +419,20 @@ class Trading:
             if value == 0:
                 detail = f"the {what} must be above 0: leave it out to keep the current value"
                 raise ApiError(Code.INVALID_FIELD, detail)
-        own, values = name or new_name(), (key, *change[:5], *([1] if change.by_percent else []))
+        own = name or new_name()
+        values: tuple[int | None, ...] = (
+            key,
+            change.quantity,
+            change.price,
+            change.time_in_force,
+            change.stop_price,
+            change.trail_amount,
+        )
+        if change.by_percent:
+            values += (1,)
         memo = memo_of(values) if name else memo_of(values, own)
 
-        def is_same(first: Any) -> bool:
+        def is_same(first: EventRecord) -> bool:
             return getattr(first, "memo", b"") == memo
 
         order = await self.lookup.known(account, key) if version else None
@@ -358,29 +442,46 @@ class Trading:
                 detail = "the order was replaced: change the order that replaced it"
                 raise ApiError(Code.NOT_CANCELABLE, detail, order_id=order.order_id)
             return await self._changed(account, key, own, memo, decode(use.event))
-        head = int(CommandKind.CHANGE_ORDER), web_session(account), 0, own, key, int(bool(name))
         terms: tuple[int | None, ...] = change.stop_price, change.trail_amount
         if change.by_percent is not None:
             terms += (None, None, None, _OTHERS_KEPT | _BY_PERCENT * change.by_percent)
-        command = ChangeOrder(*head, *change[:3], terms, memo, 0)
+        command = ChangeOrder(
+            int(CommandKind.CHANGE_ORDER),
+            web_session(account),
+            msg_seq_num=0,
+            cl_ord_id=own,
+            order_id=key,
+            renames=int(bool(name)),
+            quantity=change.quantity,
+            price=change.price,
+            time_in_force=change.time_in_force,
+            terms=terms,
+            memo=memo,
+            is_late=0,
+        )
         request = await self._send(command, own, is_same if name else None)
         if request is not None and not _duplicate(request):
-            answers = (decode(event) for _, event in request.events)
-            answer = next(each for each in answers if getattr(each, "memo", b"") == memo)
+            answer = next(each for _, each in request.events if is_same(each))
         elif (use := await self._first_use(account, own, is_same)) is not None:
             answer = decode(use.event)
         else:
             raise _result_unknown(own, request)
         return await self._changed(account, key, own, memo, answer)
 
-    async def _changed(self, account: str, key: int, name: str, memo: bytes, answer: Any) -> Order:
+    async def _changed(
+        self, account: str, key: int, name: str, memo: bytes, answer: EventRecord
+    ) -> Order:
         """The result of a change, from the first answer to its name."""
         if isinstance(answer, CancelRejected) and answer.memo == memo:
             raise await self._refusal(account, key, answer)
         # A replace of rules 4 has no memo.
-        is_same = isinstance(answer, OrderReplaced) and answer.memo in (memo, b"")
+        is_same = (
+            isinstance(answer, OrderReplaced)
+            and answer.memo in (memo, b"")
+            and answer.order_id == key
+        )
         order = await self.lookup.known(account, key)
-        if order is None or not is_same or answer.order_id != key:
+        if order is None or not is_same:
             raise name_used(name)
         return (await self.lookup.with_present_stops(account, [order]))[0]
 
@@ -398,8 +499,9 @@ class Trading:
         assert request is not None, "only a copy has no request"
         if request.changes:
             return request.changes[0].order
-        answer = decode(request.events[0][1])
-        if answer.kind == EventKind.CANCEL_PENDING or answer.reason == RejectReason.ORDER_IS_ROUTED:
+        _, answer = request.events[0]
+        assert isinstance(answer, CancelPending | CancelRejected), f"{answer} answers a cancel"
+        if isinstance(answer, CancelPending) or answer.reason == RejectReason.ORDER_IS_ROUTED:
             raise AwaitsVenues(name, "the order ends when the other venues have answered")
         raise await self._refusal(account, key, answer)
 
@@ -452,8 +554,9 @@ class Trading:
             request = await self._send(command, own, is_same if name else None)
             if request is None or _duplicate(request):
                 return await result(*await self._canceled_before(account, own, symbol, request), [])
-            answers = ((seq, decode(event)) for seq, event in request.events)
-            seq, answer = next(each for each in answers if isinstance(each[1], OrdersCanceled))
+            seq, answer = next(
+                (seq, each) for seq, each in request.events if isinstance(each, OrdersCanceled)
+            )
             if answer.reason:
                 raise rejected(answer)
             if len(orders) < answer.canceled:  # the last ones follow the answer, in another frame
@@ -486,7 +589,7 @@ class Trading:
                 raise _result_unknown(name, request)
             await asyncio.tasks.sleep(_POLL_S)
         answer = decode(use.event)
-        if not is_same(answer):
+        if not (isinstance(answer, OrdersCanceled) and is_same(answer)):
             raise name_used(name)
         if answer.reason:
             raise rejected(answer)
@@ -512,29 +615,36 @@ class Trading:
         return now_ns < use.time_ns + REPEAT_NS and is_same(decode(use.event))
 
     async def _send(
-        self, command: Command, name: str, is_same: IsSame | None, returned: Request | None = None
+        self,
+        command: _OrderCommand,
+        name: str,
+        is_same: IsSame | None,
+        returned: Request | None = None,
     ) -> Request | None:
         """Send a command and wait for its events. Return None if it may be a copy and is not
         sent: the journal may have the first result nevertheless. Only a request that its client
         has named can be a copy, and has `is_same`. `returned` is an attempt that has overtaken the
         change of day."""
-        entry, journal, may_be_copy = self.entry, self.entry.journal, is_same is not None
+        entry = self.entry
+        journal = entry.journal
+        session = command.session
+        may_be_copy = is_same is not None
         submit = None
         if entry.meet_faults is not None and not returned:
-            is_copy = partial(self._is_used, command[1], name, is_same)
+            is_copy = partial(self._is_used, session, name, is_same)
             submit = await entry.meet_faults(command, name, is_copy)
-        if may_be_copy and journal.is_carried(command[1], name):
+        if may_be_copy and journal.is_carried(session, name):
             return None
         if returned or (journal.ended_ns and entry.now_ns < journal.ended_ns + REPEAT_NS):
             seen_ns = max(entry.now_ns, journal.ended_ns)
-            use = await journal.use_in_file(self._orders.name_of(command[1]), name)
+            use = await journal.use_in_file(self._orders.name_of(session), name)
             if use is None and returned:
                 raise _result_unknown(name, returned)
             if use is not None and is_same is not None and use.seq <= journal.day_seq:
                 if self._repeats(use, is_same):
                     return None
-                command = (*command[:2], -seen_ns, *command[3:])  # see oms.trading.repeats
-        while (earlier := entry.under_way(command[1], name)) is not None:
+                command = command._replace(msg_seq_num=-seen_ns)  # see oms.trading.repeats
+        while (earlier := entry.under_way(session, name)) is not None:
             if not (entry.is_current and await entry.answer(earlier)):
                 raise Unanswered(name, _SAME_NAME.format(name=name))
         try:
@@ -544,13 +654,13 @@ class Trading:
                 return None
             raise
         request.arrived_s = ARRIVED_S.get()
-        if command[0] == _CANCEL_ORDERS:
+        if command.kind == _CANCEL_ORDERS:
             request.last_kind = int(EventKind.ORDERS_CANCELED)
         if not await entry.answer(request):
-            advice = _SAME_NAME if may_be_copy else _WITHOUT_NAME[command[0]]
+            advice = _SAME_NAME if may_be_copy else _WITHOUT_NAME[command.kind]
             raise Unanswered(name, advice.format(name=name))
         for _, event in () if returned else request.events:
-            if event[0] == _RETURNED:
+            if event.kind == _RETURNED:
                 return await self._send(command, name, is_same, request)
         return request
 
@@ -571,8 +681,8 @@ def _entered_long_ago(account: str, name: str, request: Request | None, is_same:
     """The answer to a copy whose first events were deleted before this gateway read them. The
     rejection of a duplicate has the state of the order, while the exchange remembers it."""
     for seq, event in () if request is None else request.events:
-        if event[0] == REJECTED and (first := decode(event)).order_id:
-            listed = decode((LISTED, *first[1 : len(ORDER_FIELDS)], "", 0, 0, *first[-2:]))
+        if isinstance(event, OrderRejected) and event.order_id:
+            listed = as_listed(event)
             if not is_same(listed):
                 raise name_used(name)
             order = adopted(account, seq, system.time_ns(), listed)
@@ -607,24 +717,24 @@ def name_used(name: str) -> ApiError:
 
 def _duplicate(request: Request) -> bool:
     """Whether the exchange has refused a command with the request's name as a duplicate."""
-    refusals = (decode(event) for _, event in request.events if event[0] in _REFUSALS)
+    refusals = (event for _, event in request.events if isinstance(event, _REFUSALS))
     return any(each.reason == RejectReason.DUPLICATE_CL_ORD_ID for each in refusals)
 
 
-def is_same_cancel(symbol: str, first: Any) -> bool:
+def is_same_cancel(symbol: str, first: EventRecord) -> bool:
     return isinstance(first, OrdersCanceled) and first.symbol == symbol
 
 
-def _is_same_order(wanted: OrderRequest, first: Any) -> bool:
+def _is_same_order(wanted: OrderRequest, first: EventRecord) -> bool:
     """Whether a request is a copy of the one that made this event, the order's first one."""
-    if not hasattr(first, "order_type"):
+    if not isinstance(first, OrderReport):
         return False
     is_same_side = wanted.side == first.side or (wanted.is_any_sale and first.side != BUY)
     if not is_same_side or (wanted.symbol, wanted.order_type) != (first.symbol, first.order_type):
         return False
     if bool(first.link) != (wanted.exits is not None):
         return False
-    if first.kind not in (ACCEPTED, REJECTED):
+    if not isinstance(first, OrderAccepted | OrderRejected):
         return True  # the order was adopted, and its other values may have changed before that
     has_got_price = first.kind == ACCEPTED and wanted.order_type == OrderType.MARKET_TO_LIMIT
     price = 0 if has_got_price else first.price

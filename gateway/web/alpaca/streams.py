@@ -40,15 +40,14 @@ from replicated_exchange.gateway.web.orders import (
     ACTIVATED,
     CANCELED,
     DELAYED,
-    REDUCED,
+    FILL_REPORTS,
     REJECTED,
     RELEASED,
     REPLACED,
     Change,
     Order,
 )
-from replicated_exchange.oms.events import CancelReason, OrdStatus
-from replicated_exchange.oms.events.table import FILLS, decode
+from replicated_exchange.oms.events import CancelReason, OrderCanceled, OrderReduced, OrdStatus
 from replicated_exchange.oms.local_time import time_text
 
 _AFTER_HANDSHAKE: Final = Access.VIEWER
@@ -409,16 +408,17 @@ def _packed_time(time_ns: int) -> msgspec.msgpack.Ext:
 
 def _updates(change: Change) -> Iterator[dict[str, Any]]:
     """A replace ends one order and starts another, so it has two updates."""
-    order, kind = change.order, change.event[0] if change.event else CANCELED
+    order = change.order
+    report = change.report
+    kind = CANCELED if report is None else report.kind
     if (replaced := change.replaced) is not None:
         yield _update("replaced", replaced)
-    if kind in FILLS:
-        executed = decode(change.event)
+    if isinstance(report, FILL_REPORTS):
         yield _update("partial_fill" if order.leaves_qty else "fill", order) | {
             "timestamp": time_text(change.fill_ns),
             "execution_id": order_uuid(change.seq),
-            "price": price_text(executed.last_price),
-            "qty": str(executed.last_qty),
+            "price": price_text(report.last_price),
+            "qty": str(report.last_qty),
             "position_qty": None if change.position is None else str(change.position),
         }
     elif kind in (CANCELED, REJECTED):
@@ -436,8 +436,8 @@ def _updates(change: Change) -> Iterator[dict[str, Any]]:
 
 def _reason_of(change: Change) -> dict[str, str]:
     """Why a linked order is lowered or canceled, or another order has given way to an exit."""
-    has_reason = change.event[:1] in ((CANCELED,), (REDUCED,))
-    reason = decode(change.event).reason if has_reason else 0
+    report = change.report
+    reason = report.reason if isinstance(report, OrderCanceled | OrderReduced) else 0
     of_positions = CancelReason.SHARES_CLOSED_TWICE, CancelReason.POSITION_REDUCED
     is_of_exits = change.order.link or reason in of_positions
     return {"reason": CancelReason(reason).name} if reason and is_of_exits else {}

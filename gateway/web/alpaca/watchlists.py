@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Annotated, Any, Final
+from typing import Annotated, Final
 
 from msgspec import Meta, Struct
 
@@ -21,7 +21,7 @@ from replicated_exchange.oms.commands import (
     QueryWatchlists,
     WatchlistAction,
 )
-from replicated_exchange.oms.events import EventKind, WatchlistsReported
+from replicated_exchange.oms.events import WatchlistsReported
 from replicated_exchange.oms.local_time import time_text
 from replicated_exchange.oms.state.users import web_session
 from replicated_exchange.oms.state.watchlists import (
@@ -166,10 +166,10 @@ class WatchlistHandlers:
 
     async def _ask(self, command: Command, name: str) -> list[Watchlist]:
         answers = await self._entry.ask(command, name, changes=command[0] == _CHANGE)
-        events: list[Any] = [e for _, e in answers if e[0] == EventKind.WATCHLISTS_REPORTED]
+        events = [each for _, each in answers if isinstance(each, WatchlistsReported)]
         if not events:
             raise ApiError(Code.NOT_FOUND, "the user has no account at the exchange")
-        answer = WatchlistsReported(*events[0])
+        answer = events[0]
         if answer.is_unknown:
             raise ApiError(Code.NOT_FOUND, answer.problem)
         if answer.problem:

@@ -8,9 +8,9 @@ from typing import Any
 from replicated_exchange.gateway.http.endpoint import Call
 from replicated_exchange.gateway.web.partitions.kill_switch import each_action_once, set_everywhere
 from replicated_exchange.gateway.web.partitions.links import Link, Links, away, from_all
-from replicated_exchange.gateway.web.v1.firm import FirmHandlers
+from replicated_exchange.gateway.web.v1.firm import FirmChange, FirmHandlers
 from replicated_exchange.gateway.web.v1.firm_models import FirmOutcome
-from replicated_exchange.oms.commands import HOME, CommandKind
+from replicated_exchange.oms.commands import HOME, UseKillSwitch
 from replicated_exchange.oms.queries.partition_sums import FIRM_TOTALS, Row, firm_or_account
 
 
@@ -55,14 +55,13 @@ class PartitionedFirmHandlers(FirmHandlers):
             "next": names[:limit][-1] if has_more else "",
         }
 
-    async def _change(self, call: Call, kind: CommandKind, *fields: Any) -> FirmOutcome:
+    async def _change(self, command: FirmChange) -> FirmOutcome:
         link: Link = self._links[HOME]
-        if kind == CommandKind.USE_KILL_SWITCH:
-            _, _, symbol, status = fields
-            if not symbol:
+        if isinstance(command, UseKillSwitch):
+            if not command.symbol:
                 return await set_everywhere(
-                    self._links, status, lambda x: self._change_at(x.entry, call, kind, *fields)
+                    self._links, command.status, lambda x: self._change_at(x.entry, command)
                 )
-            link = await self._links.find(symbol)
+            link = await self._links.find(command.symbol)
         with link.naming():
-            return await self._change_at(link.entry, call, kind, *fields)
+            return await self._change_at(link.entry, command)

@@ -188,9 +188,18 @@ class SignupHandlers:
         # The command also waits for the events of a copy that another gateway has submitted.
         is_unseen = facts.user == name and logins.directory.users.get(name) is None
         if is_unseen or not (facts.of_person or facts.of_entry):
-            head = CommandKind.SIGN_UP, logins.directory.owner, system.token_hex(8), applicant.name
-            secrets = bytes.fromhex(applicant.invitation), await self._links.hashed(password)
-            if user := await logins.directory.request(SignUp(*head, *digests, *secrets)):
+            command = SignUp(
+                CommandKind.SIGN_UP,
+                logins.directory.owner,
+                attempt_id=system.token_hex(8),
+                name=applicant.name,
+                key_id=digests.key_id,
+                address=digests.address,
+                mailbox=digests.mailbox,
+                invitation=bytes.fromhex(applicant.invitation),
+                password=await self._links.hashed(password),
+            )
+            if user := await logins.directory.request(command):
                 await self._links.report_confirmation(applicant.address, name)
                 return await logins.logged_in(user)
             _, facts = await self._look_up(applicant)

@@ -113,7 +113,7 @@ class AllocationHandlers:
         if not await entry.answer(request):
             raise Unanswered(command.alloc_id, _ADVICE)
         # Another gateway may have sent other shares under the same name meanwhile.
-        answers = [AllocationAnswered(*event) for _, event in request.events]
+        answers = [each for _, each in request.events if isinstance(each, AllocationAnswered)]
         for each in answers:
             if (
                 not each.refusal
@@ -139,11 +139,17 @@ def _command(session: str, body: NewAllocation) -> AllocateShares:
         price = stated_price(bytes(body.averagePrice).strip(b'"').decode("latin-1"))
     if price is None:
         raise ApiError(Code.INVALID_FIELD, "averagePrice must be a price without an exponent")
+    avg_price, tolerance = price
     day = body.tradeDate
     return AllocateShares(
-        *(int(CommandKind.ALLOCATE_SHARES), session, 0, body.allocationId, body.replaces or ""),
-        tuple((int(each), "") for each in body.orderIds),
-        tuple((each.account, each.quantity) for each in body.shares),
-        *("", 0, 0, *price),
-        day.year * 10_000 + day.month * 100 + day.day if day else 0,
+        int(CommandKind.ALLOCATE_SHARES),
+        session,
+        msg_seq_num=0,
+        alloc_id=body.allocationId,
+        replaces=body.replaces or "",
+        orders=tuple((int(each), "") for each in body.orderIds),
+        shares=tuple((each.account, each.quantity) for each in body.shares),
+        avg_price=avg_price,
+        tolerance=tolerance,
+        trade_date=day.year * 10_000 + day.month * 100 + day.day if day else 0,
     )

@@ -10,7 +10,7 @@ from replicated_exchange.gateway.http.endpoint import Access, Call, Route
 from replicated_exchange.gateway.http.errors import ApiError, Code
 from replicated_exchange.gateway.web.order_entry import WebOrderEntry, new_name
 from replicated_exchange.oms.commands import CommandKind, QueryFees
-from replicated_exchange.oms.events import EventKind, FeesReported, Liquidity
+from replicated_exchange.oms.events import FeesReported, Liquidity
 from replicated_exchange.oms.price import decimal_text, money_text
 from replicated_exchange.oms.state.users import web_session
 
@@ -69,8 +69,8 @@ class FeeHandlers:
     async def report(self, account: str) -> FeesReported:
         query = QueryFees(int(CommandKind.QUERY_FEES), web_session(account), 0, new_name())
         for _, event in await self._entry.ask(query, query.request_id):
-            if event[0] == EventKind.FEES_REPORTED:
-                return FeesReported(*event)
+            if isinstance(event, FeesReported):
+                return event
         raise ApiError(Code.NOT_FOUND, f"the exchange has no account {account}")
 
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 from collections import Counter
-from typing import Any, Final, NamedTuple
+from typing import Any, Final, NamedTuple, TypeAlias
 
 from msgspec import UNSET
 
@@ -33,7 +33,7 @@ from replicated_exchange.gateway.web.v1.firm_models import (
     statuses_of,
 )
 from replicated_exchange.oms.accounts.limits import Scope, Status
-from replicated_exchange.oms.commands import CommandKind
+from replicated_exchange.oms.commands import ChangeFirmLimits, CommandKind, UseKillSwitch
 from replicated_exchange.oms.events import FirmRequestAnswered
 from replicated_exchange.oms.events.firms import FirmRefusal
 from replicated_exchange.oms.events.users import TO_WEB_GATEWAYS
@@ -41,6 +41,8 @@ from replicated_exchange.oms.local_time import time_text
 from replicated_exchange.oms.operators.table import command_text
 from replicated_exchange.oms.price import money_text
 from replicated_exchange.oms.queries import catalog
+
+FirmChange: TypeAlias = ChangeFirmLimits | UseKillSwitch
 
 _CODES: Final = {
     FirmRefusal.NO_RISK_USER: Code.NOT_AUTHENTICATED,
@@ -175,11 +177,23 @@ class FirmHandlers:
 
     async def set_limits(self, call: Call) -> FirmOutcome:
         """PATCH /v1/firm/limits and /v1/firm/accounts/{account}/limits."""
-        whose = int(Scope.FIRM), call.identity.user.firm
+        user = call.identity.user
+        reason = call.body.reason.strip()
+        scope, name = Scope.FIRM, user.firm
         if isinstance(call.body, AccountLimitsChange):
-            whose = int(Scope.ACCOUNT), _account_in(call)
-        values = limit_values(call.body)
-        return await self._change(call, CommandKind.CHANGE_FIRM_LIMITS, *whose, values)
+            scope, name = Scope.ACCOUNT, _account_in(call)
+        command = ChangeFirmLimits(
+            int(CommandKind.CHANGE_FIRM_LIMITS),
+            TO_WEB_GATEWAYS,
+            change_id="",
+            user=user.name,
+            generation=user.generation,
+            reason=reason,
+            scope=int(scope),
+            name=name,
+            limits=limit_values(call.body),
+        )
+        return await self._change(command)
 
     async def kill(self, call: Call) -> FirmOutcome:
         """POST /v1/firm/kill-switch."""
@@ -188,9 +202,20 @@ class FirmHandlers:
             raise ApiError(
                 Code.INVALID_FIELD, f"name is missing: give the name of the {asked.scope}"
             )
-        party = int(Scope[asked.scope.upper()]), asked.name or call.identity.user.firm, asked.symbol
-        status = int(Status[asked.status.upper()])
-        return await self._change(call, CommandKind.USE_KILL_SWITCH, *party, status)
+        user = call.identity.user
+        command = UseKillSwitch(
+            int(CommandKind.USE_KILL_SWITCH),
+            TO_WEB_GATEWAYS,
+            change_id="",
+            user=user.name,
+            generation=user.generation,
+            reason=asked.reason.strip(),
+            scope=int(Scope[asked.scope.upper()]),
+            name=asked.name or user.firm,
+            symbol=asked.symbol,
+            status=int(Status[asked.status.upper()]),
+        )
+        return await self._change(command)
 
     async def _read(self, call: Call, view: str, *values: str | int) -> Any:
         """A view of oms.queries.firms, from the leader."""
@@ -210,17 +235,15 @@ class FirmHandlers:
             raise ApiError(Code.NOT_AUTHENTICATED)
         return found
 
-    async def _change(self, call: Call, kind: CommandKind, *fields: Any) -> FirmOutcome:
-        return await self._change_at(self._entry, call, kind, *fields)
+    async def _change(self, command: FirmChange) -> FirmOutcome:
+        return await self._change_at(self._entry, command)
 
-    async def _change_at(
-        self, entry: WebOrderEntry, call: Call, kind: CommandKind, *fields: Any
-    ) -> FirmOutcome:
-        user, name = call.identity.user, new_name()
-        head = int(kind), TO_WEB_GATEWAYS, name, user.name, user.generation
-        command = *head, call.body.reason.strip(), *fields
-        [(_, event)] = await entry.ask(command, name, changes=True)
-        answer = FirmRequestAnswered(*event)
+    async def _change_at(self, entry: WebOrderEntry, command: FirmChange) -> FirmOutcome:
+        """Each attempt gets a `change_id` of its own here, because an earlier one may still be
+        under way."""
+        name = new_name()
+        [(_, answer)] = await entry.ask(command._replace(change_id=name), name, changes=True)
+        assert isinstance(answer, FirmRequestAnswered), f"{answer} answers {command}"
         if answer.refusal:
             raise ApiError(_CODES[FirmRefusal(answer.refusal)], answer.text)
         status = Status(answer.breach_status).name.lower() if answer.breach_status else None

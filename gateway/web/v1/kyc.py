@@ -23,6 +23,7 @@ from replicated_exchange.gateway.http.decoding import json_decoder
 from replicated_exchange.gateway.http.endpoint import Access, Call, Route
 from replicated_exchange.gateway.http.errors import ApiError, Code
 from replicated_exchange.gateway.http.user_directory import CONFIRMATION_S
+from replicated_exchange.oms import wire
 from replicated_exchange.oms.commands import CommandKind, ReportKyc
 from replicated_exchange.oms.events import EventKind
 from replicated_exchange.oms.events.kyc import (
@@ -119,7 +120,10 @@ def _report_in(delivery: KycDelivery, delivery_id: str) -> ReportKyc:
         detail = "timestamp must be an RFC 3339 time with a zone, such as 2030-01-31T09:30:00Z"
         raise ApiError(Code.INVALID_FIELD, detail)
     return ReportKyc(
-        *(CommandKind.REPORT_KYC, TO_WEB_GATEWAYS, system.token_hex(8), delivery_id),
+        CommandKind.REPORT_KYC,
+        TO_WEB_GATEWAYS,
+        report_id=system.token_hex(8),
+        delivery_id=delivery_id,
         account=_UNPRINTABLE.sub("?", delivery.data.account[:LONGEST_ACCOUNT]),
         kyc_state=int(kyc_state),
         time_ns=min(time_ns or system.time_ns(), _LAST_NS),
@@ -151,7 +155,7 @@ class KycWebhook:
     def on_batch(self, batch: EventBatch) -> None:
         for _, event in batch.events if self._awaited else ():
             if event[0] == _ANSWERED:
-                answer = KycReportAnswered(*event)
+                answer = wire.read(KycReportAnswered, event)
                 awaited = self._awaited.get(answer.report_id)
                 if awaited is not None and not awaited.done():
                     awaited.set_result(answer.refusal)

@@ -35,6 +35,7 @@ from replicated_exchange.gateway.http.decoding import invalid
 from replicated_exchange.gateway.http.endpoint import Access, Call, Route
 from replicated_exchange.gateway.http.errors import ApiError, Code
 from replicated_exchange.gateway.http.readers import Reader, StreamLimit
+from replicated_exchange.gateway.http.validation_texts import has_wrong_choice
 from replicated_exchange.gateway.price_texts import average_text, price_text
 from replicated_exchange.gateway.web import journal_queries
 from replicated_exchange.gateway.web.instruments import Instruments
@@ -55,9 +56,11 @@ from replicated_exchange.gateway.web.orders import (
     REJECTED,
     RELEASED,
     REPLACED,
+    REPORT_CLASSES,
     RESTATED,
     TRIGGERED,
     Change,
+    OrderReport,
     order_id_of,
     trigger_after,
 )
@@ -75,7 +78,19 @@ from replicated_exchange.gateway.web.v1.models import (
     reason_name,
 )
 from replicated_exchange.gateway.web.v1.stream_orders import ACTIONS, Sender, StreamOrders
-from replicated_exchange.oms.events import Event, EventKind
+from replicated_exchange.oms import wire
+from replicated_exchange.oms.events import (
+    AccountCalled,
+    CallEnded,
+    Event,
+    EventKind,
+    ExecutionBusted,
+    OrderCanceled,
+    OrderExecuted,
+    OrderExecutedAway,
+    OrderReduced,
+    OrderRejected,
+)
 from replicated_exchange.oms.events.table import decode
 from replicated_exchange.oms.linked_orders import Link
 from replicated_exchange.oms.price import money_text
@@ -206,13 +221,13 @@ class Subscription(Struct, forbid_unknown_fields=True):
     intervalMs: Annotated[int, Meta(ge=0, le=INTERVAL_MS_MAX)] | None = None
 
 
+_OF_TRADES: Final = OrderExecuted, OrderExecutedAway, ExecutionBusted
 _encode: Final = msgspec.json.Encoder().encode
 _decode: Final = msgspec.json.Decoder(Subscription).decode
 
 
-def order_update(account: str, seq: int, time_ns: int, event: Event) -> bytes:
+def order_update(account: str, seq: int, time_ns: int, order: OrderReport) -> bytes:
     """The message for an event of an account's order."""
-    order = decode(event)
     update = OrderUpdate(
         sequence=seq,
         event=EVENT_NAMES[order.kind],
@@ -233,23 +248,27 @@ def order_update(account: str, seq: int, time_ns: int, event: Event) -> bytes:
     if order.terms:
         terms = Terms(*order.terms)
         add_terms(update, terms)
-        add_trigger(update, trigger_after(event), order.side, is_open=True)
+        add_trigger(update, trigger_after(order), order.side, is_open=True)
         update.orderType = "TRAILING_STOP" if terms.trail_amount else update.orderType
     if order.kind != EXECUTED_AWAY and order.link:
         update.link = link_answer(Link(*order.link))
-    if order.kind in (EXECUTED, EXECUTED_AWAY, BUSTED):
+    if isinstance(order, _OF_TRADES):
         update.lastQty = order.last_qty
         update.lastPrice = price_text(order.last_price)
         update.tradeId = str(order.match_number or "")
-        update.venue = "" if order.kind == EXECUTED else order.venue
-        update.liquidity = "" if order.kind == BUSTED else LIQUIDITY_NAMES[order.liquidity]
+        update.venue = "" if isinstance(order, OrderExecuted) else order.venue
+        update.liquidity = (
+            "" if isinstance(order, ExecutionBusted) else LIQUIDITY_NAMES[order.liquidity]
+        )
         update.fee = money_text(order.fee) if order.fee else ""
-    elif order.kind == REDUCED and order.reason:
+    elif isinstance(order, OrderCanceled):
         update.reason = reason_name(order.reason, is_reject=False)
-    elif order.kind in (CANCELED, REJECTED):
-        update.reason = reason_name(order.reason, is_reject=order.kind == REJECTED)
-        if order.kind == CANCELED:  # a requested cancel has the name of the request in front
-            update.clientOrderId = order.orig_cl_ord_id or order.cl_ord_id
+        # A requested cancel has the name of the request in cl_ord_id.
+        update.clientOrderId = order.orig_cl_ord_id or order.cl_ord_id
+    elif isinstance(order, OrderRejected):
+        update.reason = reason_name(order.reason, is_reject=True)
+    elif isinstance(order, OrderReduced) and order.reason:
+        update.reason = reason_name(order.reason, is_reject=False)
     return _encode(update)
 
 
@@ -350,7 +369,8 @@ class UpdateFeed:
                 rows += [(change.seq, change.time_ns, change.event) for change in held]
             for seq, time_ns, event in rows:
                 if seq > follower.after:
-                    reader.put(order_update(account, seq, time_ns, event), seq)
+                    report = wire.read(REPORT_CLASSES[event[0]], event)
+                    reader.put(order_update(account, seq, time_ns, report), seq)
                     follower.after = seq
             if is_level:
                 break
@@ -377,7 +397,8 @@ class UpdateFeed:
     def _update_or_close(self, change: Change) -> bytes:
         account = change.order.account
         try:
-            return order_update(account, change.seq, change.time_ns, change.event)
+            assert change.report is not None, "listeners get only the changes that events make"
+            return order_update(account, change.seq, change.time_ns, change.report)
         except Exception as error:
             bugs.report(error, f"the streams of account {account} end at event {change.seq}")
             self._close_readers(account)
@@ -416,7 +437,7 @@ class Stream:
         self._is_beating = False
         for feed in self._feeds:
             for kind in (EventKind.ACCOUNT_CALLED, EventKind.CALL_ENDED):
-                feed.entry.on_event[kind] = partial(self._on_call, feed)
+                feed.entry.on_kind[kind] = partial(self._on_call, feed)
         market_data.listeners.append(self._on_market_data)
 
     def routes(self) -> list[Route]:
@@ -518,7 +539,7 @@ class Stream:
             return self._decoded(message.data)
         except (msgspec.DecodeError, ValueError, RecursionError) as error:
             text = invalid(error, Subscription).detail
-            if text.startswith("action cannot be"):
+            if has_wrong_choice(error, "action"):
                 text += f", {', '.join(ACTIONS)}"
             self._complain(reader, text)
             return None
@@ -623,9 +644,10 @@ class Stream:
         """Send the start or end of a call to the readers of the account's orders. It is not sent
         again after a reconnect; the portfolio has the present call."""
         call = decode(event)
+        assert isinstance(call, AccountCalled | CallEnded), call
         if call.owner == web_session(call.account):
-            is_called = call.kind == EventKind.ACCOUNT_CALLED
-            self._send_call(feed, call.account, call_of(call) if is_called else None)
+            shown = call_of(call) if isinstance(call, AccountCalled) else None
+            self._send_call(feed, call.account, shown)
 
     def _send_call(self, feed: UpdateFeed, account: str, call: MarginCall | None) -> None:
         message = _encode(CallUpdate(call))
