@@ -9,7 +9,8 @@ from replicated_exchange.cluster.members.membership import change_text
 from replicated_exchange.cluster.replication.confirmed_losses import confirmation_in
 from replicated_exchange.cluster.replication.replica import Action
 from replicated_exchange.gateway.operations.summaries import summary
-from replicated_exchange.oms.commands import CommandKind
+from replicated_exchange.oms import wire
+from replicated_exchange.oms.commands import ApproveChange, CommandKind, GrantRole
 from replicated_exchange.oms.operators.confirmations import CONFIRMING
 from replicated_exchange.oms.operators.outcomes import Outcome
 from replicated_exchange.oms.operators.records import Record
@@ -18,9 +19,16 @@ from replicated_exchange.oms.operators.table import command_text
 
 def described(action: Action) -> dict[str, Any]:
     """An action without its time. `outcome` is None if the release that applied it kept none."""
-    record, (kind, *fields) = Record(*action.record), action.command
-    command = (CommandKind.GRANT_ROLE if kind == GRANT else kind, *fields)
-    is_approved = kind == CommandKind.APPROVE_CHANGE and fields[1] and record.has_ended
+    record = Record(*action.record)
+    command = action.command
+    kind = command[0]
+    if kind == GRANT:  # the cluster's own command, which has the fields of GrantRole
+        command = wire.read(GrantRole, command)._replace(kind=CommandKind.GRANT_ROLE)
+    is_approved = (
+        kind == CommandKind.APPROVE_CHANGE
+        and record.has_ended
+        and wire.read(ApproveChange, command).is_approved
+    )
     reason = action.reason
     if action.command == CONFIRMING and (confirmed := confirmation_in(reason)):
         gap, reason = confirmed

@@ -515,7 +515,7 @@ def test_the_bust_of_an_order_that_the_nodes_have_forgotten_has_its_last_name(tm
         bust = changes[-1]
         of_nodes = all_events(lab)[bust.seq]
         assert (of_nodes[0], of_nodes[2]) == (EventKind.EXECUTION_BUSTED, "first")
-        update = json.loads(order_update("ACC1", bust.seq, bust.time_ns, bust.event))
+        update = json.loads(order_update("ACC1", bust.seq, bust.time_ns, bust.report))
         assert update["clientOrderId"] == bust.order.client_id == "second"
 
     in_lab(tmp_path, test)
