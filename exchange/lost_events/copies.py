@@ -8,7 +8,7 @@ from contextlib import closing, suppress
 from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
-from typing import Any, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from replicated_exchange.cluster.codec import CodecError, unpack
 from replicated_exchange.cluster.gaps import Gap, base_of
@@ -29,7 +29,8 @@ from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.config.partitions import FOLDER_PREFIX
 from replicated_exchange.exchange.data_files import ASIDE, SPARE_RECORDS, STORE_FILE
-from replicated_exchange.exchange.lost_events.effects import IN_COPIES, Found, matters
+from replicated_exchange.exchange.lost_events.effects import IN_COPIES, matters
+from replicated_exchange.exchange.lost_events.items import Found
 from replicated_exchange.exchange.records.archive_location import FEW_ATTEMPTS, open_archive
 from replicated_exchange.exchange.service.replicated import ExchangeService
 from replicated_exchange.oms.events import Event
@@ -202,7 +203,7 @@ class _Search:
         self._config, self._loss, self._key = config, loss, key
         self.copies: list[Copy] = []
         self._visited: set[Path] = set()
-        self._logs: dict[Any, list[tuple[tuple[int, int], Path]]] = {}
+        self._logs: dict[tuple[Path, int], list[tuple[tuple[int, int], Path]]] = {}
         """The folders of nodes that lie side by side, and have one history."""
 
     def read(self, place: object, reader: Callable[[Copy], None]) -> Copy | None:
@@ -301,10 +302,10 @@ class _Search:
             read_journal(_DISK, folder / "wal"),
         )
         replica, failed = log.replica, log.first_failure()
-        for command, index, entry_term in log.entries:
+        for entry, index, entry_term in log.entries:
             if failed is not None and index >= failed.log_index:
                 break  # no node has answered it, or any later one
-            batch = replica.apply(index, entry_term, command[1:])
+            batch = replica.apply(index, entry_term, entry[1:])  # the first byte marks a batch
             if batch.events:
                 self._check("", batch.first_event_seq, batch.time_ns)
             if not copy.covers(replica.next_event_seq - 1):
@@ -382,7 +383,7 @@ class _Search:
             self._check("", state.event_seq, state.time_ns)
             for gap in self._loss.gaps:
                 self._keep(copy, self._of_this_history(outside_events(database, gap)))
-        ends = [each[:2] for each in copy.found]
+        ends = [(each.event_seq, each.time_ns) for each in copy.found]
         ends += [(state.event_seq, state.time_ns)] * self._loss.has(state.event_seq)
         if ends:
             copy.spans.append(Span(self._loss.gaps[0].kept + 1, *max(ends)))

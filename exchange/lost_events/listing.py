@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from datetime import tzinfo
-from typing import Any, NamedTuple
+from typing import NamedTuple, NotRequired, TypedDict
 
 from replicated_exchange.cluster.gaps import SHARD_NUMBERS, Gap, base_of
 from replicated_exchange.cluster.server.plain_text import plain
@@ -19,9 +19,41 @@ from replicated_exchange.exchange.lost_events.copies import (
     merged,
     open_ends,
 )
-from replicated_exchange.exchange.lost_events.effects import Item, items_in
+from replicated_exchange.exchange.lost_events.effects import items_in
+from replicated_exchange.exchange.lost_events.items import Item
 from replicated_exchange.exchange.terminal.output import counted, first_lines, joined, time_text
 from replicated_exchange.oms.price import format_exactly
+
+
+class ItemFacts(TypedDict):
+    """A row of the list in JSON. Only a payment or a fill has the last six keys."""
+
+    event_seq: int
+    time_ns: int
+    subject: str
+    text: str
+    is_certain: bool
+    standing: str
+    problem: str
+    account: NotRequired[str]
+    target: NotRequired[str]
+    symbol: NotRequired[str]
+    quantity: NotRequired[int]
+    reference: NotRequired[str]
+    amount: NotRequired[str]
+
+
+class CopyFacts(TypedDict):
+    place: str
+    events: list[tuple[int, int]]
+    only_payments_and_fills: bool
+    problem: str
+
+
+class UndoneFacts(TypedDict):
+    lost: list[ItemFacts]
+    copies: list[CopyFacts]
+    unknown_after: list[int]
 
 
 class Undone(NamedTuple):
@@ -61,20 +93,19 @@ class Undone(NamedTuple):
         return unread if self._open_ends() else []
 
     def _open_ends(self) -> list[Span]:
-
         _, known_ns = self.loss.known
         return [
             each._replace(last_ns=each.last_ns or known_ns * (each.last == self.loss.gaps[0].kept))
             for each in open_ends(self.copies, self.loss)
         ]
 
-    def facts(self) -> dict[str, Any]:
+    def facts(self) -> UndoneFacts:
         return {
             "lost": [*map(_item_facts, self.items)],
             "copies": [
                 {
                     "place": each.place,
-                    "events": [span[:2] for span in each.spans],
+                    "events": [(span.first, span.last) for span in each.spans],
                     "only_payments_and_fills": each.is_store,
                     "problem": each.problem,
                 }
@@ -87,7 +118,6 @@ class Undone(NamedTuple):
 def undone_after(config: Config, exchange_id: str, kept: int, kept_ns: int = 0) -> Undone:
     """What one partition would lose with the events after `kept`, whose time is `kept_ns`. The
     nodes may run or not."""
-
     gap = Gap(kept, base_of(kept) + SHARD_NUMBERS)
     loss = Loss(exchange_id, [gap], (kept, kept_ns))
     copies = copies_of(config, loss, Places())
@@ -102,18 +132,27 @@ def _item_text(item: Item, zone: tzinfo) -> str:
     return text if item.is_open else f"{text} [{item.standing}]"
 
 
-def _item_facts(item: Item) -> dict[str, Any]:
-    facts = {
-        **{"event_seq": item.event_seq, "time_ns": item.time_ns, "subject": item.subject},
-        **{"text": item.text, "is_certain": item.is_certain},
+def _item_facts(item: Item) -> ItemFacts:
+    facts: ItemFacts = {
+        "event_seq": item.event_seq,
+        "time_ns": item.time_ns,
+        "subject": item.subject,
+        "text": item.text,
+        "is_certain": item.is_certain,
         "standing": "not repeated" if item.has_obstacle else item.standing,
         "problem": item.standing if item.has_obstacle else "",
     }
-    if (lost := item.payment) is None:
+    if (payment := item.payment) is None:
         return facts
-    names = "account", "target", "symbol", "quantity", "reference"
-    amount = format_exactly(lost.amount).replace(",", "")
-    return facts | {name: getattr(lost, name) for name in names} | {"amount": amount}
+    return {
+        **facts,
+        "account": payment.account,
+        "target": payment.target,
+        "symbol": payment.symbol,
+        "quantity": payment.quantity,
+        "reference": payment.reference,
+        "amount": format_exactly(payment.amount).replace(",", ""),
+    }
 
 
 def _end_text(span: Span, zone: tzinfo) -> str:

@@ -153,7 +153,7 @@ def revoke_user_key(state: ExchangeState, command: Command) -> list[Event]:
     _, key_id = command
     user = state.users.owner_of(key_id)
     if user is None:
-        raise RefusedError(f"there is no key {key_id}: `exchange users list` shows those there are")
+        raise RefusedError(no_such_key(key_id))
     return put_user(state, user.without_key(key_id))
 
 
@@ -248,11 +248,19 @@ def logged_in_user(state: ExchangeState, owner: str, name: str, generation: int)
     return user if (user.owner, user.generation) == (owner, generation) else None
 
 
+def no_such_user(name: str) -> str:
+    return f"there is no user {name}: `exchange users list` shows those there are"
+
+
+def no_such_key(key_id: str) -> str:
+    return f"there is no key {key_id}: `exchange users list` shows those there are"
+
+
 def active_user(state: ExchangeState, name: str) -> User:
     """The user of this name. Raises RefusedError if it is unknown or revoked."""
     user = state.users.get(name)
     if user is None or user.role == UserRole.NOBODY:
-        raise RefusedError(f"there is no user {name}: `exchange users list` shows those there are")
+        raise RefusedError(no_such_user(name))
     return user
 
 

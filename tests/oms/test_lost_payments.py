@@ -9,11 +9,11 @@ from replicated_exchange.cluster.replication.upgrades import Upgrades
 from replicated_exchange.exchange.lost_events.copies import Copy, Loss, Span, merged, open_ends
 from replicated_exchange.exchange.lost_events.effects import (
     KINDS,
-    Found,
     items_in,
     matters,
-    with_repetitions,
 )
+from replicated_exchange.exchange.lost_events.items import Found
+from replicated_exchange.exchange.lost_events.payments import with_repetitions
 from replicated_exchange.oms.accounts.limits import Scope, Status
 from replicated_exchange.oms.commands import CommandKind as Kind
 from replicated_exchange.oms.events import EventKind, TradingState

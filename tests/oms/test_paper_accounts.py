@@ -7,6 +7,7 @@ from operator_lab import Operators
 from support.partitioned import Partitioned
 
 from replicated_exchange.exchange.lost_events import effects
+from replicated_exchange.exchange.lost_events.items import Found
 from replicated_exchange.oms.accounts.limits import AccountType, Scope, Status
 from replicated_exchange.oms.commands import CommandKind as Kind
 from replicated_exchange.oms.events import TradingState
@@ -208,7 +209,7 @@ def test_a_restore_repeats_a_revocation_and_a_closing_but_books_no_play_money():
     lost = site.own(Kind.REVOKE_OWN_KEY, "K1") + site.own(Kind.RESET_OWN_ACCOUNT, 1)
     lost += site.own(Kind.CLOSE_OWN_ACCOUNT)
     kept = (each for each in lost if each[0] in effects.KINDS and effects.matters(each))
-    found = [effects.Found(number, number, each) for number, each in enumerate(kept, 1)]
+    found = [Found(number, number, each) for number, each in enumerate(kept, 1)]
     assert [each.command for each in effects.items_in(found, lambda _: True)] == [
         (Kind.REVOKE_USER_KEY, "K1"),
         (Kind.SET_KYC_STATES, ((ANN, KycState.ACCOUNT_CLOSED),)),

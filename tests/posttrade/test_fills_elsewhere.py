@@ -15,7 +15,8 @@ from support.store_check import assert_equals_events
 from surveillance_lab import DAY_S, Market
 
 from replicated_exchange.cluster.gaps import Gap
-from replicated_exchange.exchange.lost_events.effects import Found, items_in, matters
+from replicated_exchange.exchange.lost_events.effects import items_in, matters
+from replicated_exchange.exchange.lost_events.items import Found
 from replicated_exchange.gateway.records.store_search import _order
 from replicated_exchange.matching.types import BUY, SELL, OrderType, Side, TimeInForce
 from replicated_exchange.oms.accounts.corporate_action_entitlements import ActionKind

@@ -24,21 +24,24 @@ from replicated_exchange.exchange.lost_events.copies import (
 )
 from replicated_exchange.exchange.lost_events.effects import (
     KINDS,
-    STATUS_COMMANDS,
-    Found,
-    Item,
-    concerns_the_market,
     items_in,
-    market_decisions,
     matters,
     opened_account,
-    own_changes,
-    reported_users,
-    with_repetitions,
 )
+from replicated_exchange.exchange.lost_events.items import Found, Item
 from replicated_exchange.exchange.lost_events.listing import Undone
-from replicated_exchange.oms.commands import CommandKind
-from replicated_exchange.oms.events import EventKind
+from replicated_exchange.exchange.lost_events.logins import own_changes, reported_users
+from replicated_exchange.exchange.lost_events.payments import with_repetitions
+from replicated_exchange.exchange.lost_events.restrictions import (
+    concerns_the_market,
+    market_decisions,
+    party_in,
+    party_of,
+)
+from replicated_exchange.oms import wire
+from replicated_exchange.oms.accounts.statuses import Party
+from replicated_exchange.oms.commands import CommandKind, FullAddReferenceData, FullBookAgain
+from replicated_exchange.oms.events import EventKind, StatusSet
 from replicated_exchange.oms.operators.lost_payments import (
     NO_ORDERS,
     ROWS_MAX,
@@ -89,7 +92,9 @@ class Rebooking:
             if status["event_seq"] >= gaps[-1].resumed
         ]
         self._copies = copies_of(config, self._loss, places._replace(present_nodes=present))
-        self._lost = [each for each in merged(self._copies) if each[:2] not in shared]
+        self._lost = [
+            each for each in merged(self._copies) if (each.event_seq, each.time_ns) not in shared
+        ]
         self._abandoned = abandoned(self._copies)
         self._present: list[Found] = []
         self._read, self._has_all = gaps[0].resumed - 1, True
@@ -157,17 +162,20 @@ class Rebooking:
 
     def _is_for_all(self, item: Item) -> bool:
         """Whether this is a further partition, and the item a restriction that holds in all."""
-        is_status = item.command and item.command[0] in STATUS_COMMANDS
-        is_common = (is_status and not item.command[3]) or concerns_the_market(item.command)
+        party = party_of(item.command)
+        is_common_status = party is not None and not party.symbol
+        is_common = is_common_status or concerns_the_market(item.command)
         return bool(self._config.partition and is_common)
 
     def _is_left_to_home(self, item: Item) -> bool:
         """Home passes each status on, unless it was away from then until its own loss."""
         if not self._is_for_all(item):
             return False
-        if self._home is not None and concerns_the_market(item.command):
-            return self._home.has_market_decision(item.time_ns)
-        return self._home is None or self._home.has_status(item.command[1:4], item.time_ns)
+        if self._home is None:
+            return True
+        if party := party_of(item.command):
+            return self._home.has_status(party, item.time_ns)
+        return self._home.has_market_decision(item.time_ns)
 
     def has_market_decision(self, since_ns: int) -> bool:
         """Whether the state of the whole market was set at that time or later."""
@@ -175,10 +183,11 @@ class Rebooking:
         times = market_decisions(chain(self._lost, self._present))
         return any(each >= since_ns - _TOGETHER_NS for each in times)
 
-    def has_status(self, party: Sequence[object], since_ns: int) -> bool:
+    def has_status(self, party: Party, since_ns: int) -> bool:
         """Whether the party's status was set at that time or later."""
         return any(
-            tuple(each.event[2:5]) == party and each.time_ns >= since_ns - _TOGETHER_NS
+            party_in(wire.read(StatusSet, each.event)) == party
+            and each.time_ns >= since_ns - _TOGETHER_NS
             for each in chain(self._lost, self._present)
             if each.event[0] == EventKind.STATUS_SET
         )
@@ -198,7 +207,7 @@ class Rebooking:
         }
         older = known - {*map(opened_account, self._present)} if self._has_all else set()
         return [
-            each._replace(standing=Standing.DONE) if each.new_account in known else each
+            each.with_standing(Standing.DONE) if each.new_account in known else each
             for each in items
             if account(each) not in older or not self._loss.has(each.event_seq)
         ]
@@ -220,24 +229,24 @@ class Rebooking:
                 raise
             answers |= {each.event_seq: _OLD_NODES for each in items if each.payment or each.cancel}
 
-        def standing(item: Item) -> str:
+        def with_answer(item: Item) -> Item:
             answer = answers.get(item.event_seq, Standing.OPEN)
             if item.new_account and answer != Standing.LEFT_OUT:  # it is that of its first deposit
                 answer = self._answers.get(item.event_seq, Standing.OPEN)
             if answer != Standing.OPEN and answer not in passing and item.standing != Standing.DONE:
-                return answer
+                return item.with_standing(answer)
             is_named = item.payment and (item.payment.reference or item.payment.reverses)
             is_known = self._has_all or is_named or item.new_account or not item.is_open
-            return item.standing if is_known else _UNKNOWN
+            return item if is_known else item.with_standing(_UNKNOWN)
 
-        compared = (each._replace(standing=standing(each)) for each in items)
+        compared = map(with_answer, items)
         needed = (each for each in compared if each.standing != NO_ORDERS)
         return list(with_repetitions(needed, self._present))
 
     def plan(self, left_out: Collection[int]) -> Undone:
         """The list as it is without these events."""
         items = [
-            each._replace(standing=Standing.LEFT_OUT)
+            each.with_standing(Standing.LEFT_OUT)
             if each.event_seq in left_out and each.standing != Standing.DONE
             else each
             for each in self.undone.items
@@ -254,9 +263,8 @@ class Rebooking:
         due = [each for each in self.plan(left_out).items if each.is_open and each.new_account]
         added, waiting = list[int](), list[int]()
         for items in _in_parts(due):
-            accounts, funds = (tuple(each.command[at][0] for each in items) for at in (2, 4))
-            command = int(CommandKind.ADD_REFERENCE_DATA), (), accounts, (), funds
-            events, numbers = act(self._config, command), [each.event_seq for each in items]
+            events = act(self._config, _adding(items))
+            numbers = [each.event_seq for each in items]
             if (result := result_of(events)).outcome == Outcome.REFUSED:
                 self._answers |= dict.fromkeys(numbers, result.problem)
             elif proposals := proposals_in(events):
@@ -273,10 +281,14 @@ class Rebooking:
             new.event_seq for new, old in zip(items, self.undone.items, strict=True) if new != old
         ]
         due = sorted(each for each in items if each.is_open and not each.new_account)
-        rows = [tuple(each.payment) for each in due if each.payment]
-        cancels = _in_parts([tuple(each.cancel) for each in due if each.cancel])
-        for tables in zip_longest(_in_parts(rows), _in_parts(dropped), cancels, fillvalue=()):
-            command = int(CommandKind.BOOK_AGAIN), *tables
+        parts = zip_longest(
+            _in_parts([each.payment for each in due if each.payment]),
+            _in_parts(dropped),
+            _in_parts([each.cancel for each in due if each.cancel]),
+            fillvalue=(),
+        )
+        for payments, numbers, cancels in parts:
+            command = FullBookAgain(CommandKind.BOOK_AGAIN, payments, numbers, cancels)
             waiting += proposals_in(act(self._config, command, only=self._config.partition))
         for item in (each for each in due if each.command):
             config = self._config.of_partition(0) if self._is_for_all(item) else self._config
@@ -291,6 +303,18 @@ class Rebooking:
         return [each.event_seq for each in due if each.event_seq in done], waiting
 
 
+def _adding(items: Sequence[Item]) -> FullAddReferenceData:
+    """One command that adds the accounts of all these items."""
+    singles = [wire.read(FullAddReferenceData, each.command) for each in items]
+    return FullAddReferenceData(
+        CommandKind.ADD_REFERENCE_DATA,
+        instruments=(),
+        accounts=tuple(row for each in singles for row in each.accounts),
+        sessions=(),
+        funds=tuple(row for each in singles for row in each.funds),
+    )
+
+
 def _accounts_to_add(items: Sequence[Item]) -> list[str]:
     return [each.new_account for each in items if each.new_account and each.is_open]
 
@@ -303,8 +327,11 @@ def _with_reversals(items: Sequence[Item]) -> list[Item]:
         if each.payment and each.standing in (Standing.OPEN, Standing.LEFT_OUT)
     }
     return [
-        each._replace(standing=undecided.get(each.payment.reverses, each.standing))
-        if each.payment and each.payment.reverses and each.standing != Standing.LEFT_OUT
+        each.with_standing(undecided[each.payment.reverses])
+        if each.payment
+        and each.payment.reverses
+        and each.payment.reverses in undecided
+        and each.standing != Standing.LEFT_OUT
         else each
         for each in items
     ]

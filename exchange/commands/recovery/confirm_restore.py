@@ -52,7 +52,7 @@ from replicated_exchange.oms.queries import catalog
 
 if TYPE_CHECKING:
     from replicated_exchange.exchange.lost_events.copies import Places
-    from replicated_exchange.exchange.lost_events.effects import Item
+    from replicated_exchange.exchange.lost_events.items import Item
 
 _ALL: Final = "all"
 _LOOK_EVERY_S: Final = 0.2

@@ -15,13 +15,15 @@ from replicated_exchange.exchange.commands.options import named_partition
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.config.process_table import FIX, OUCH, WEB, Process
 from replicated_exchange.exchange.config.settings import clients_of
-from replicated_exchange.exchange.lost_events.effects import Item
+from replicated_exchange.exchange.lost_events.items import Item
+from replicated_exchange.exchange.lost_events.logins import grant_of
 from replicated_exchange.exchange.terminal.output import joined
 from replicated_exchange.gateway.all_partitions.nodes import AWAY
+from replicated_exchange.oms import wire
 from replicated_exchange.oms.accounts.limits import Scope
-from replicated_exchange.oms.commands import CommandKind
+from replicated_exchange.oms.commands import AddUser, CommandKind, FullBookAgain, SetUserRole
 from replicated_exchange.oms.events import TradingState
-from replicated_exchange.oms.events.table import decode
+from replicated_exchange.oms.events.queries import OrderListed
 from replicated_exchange.oms.events.users import UserRole
 from replicated_exchange.oms.operators.lost_cancels import LostCancel
 from replicated_exchange.oms.operators.lost_payments import ROWS_MAX
@@ -49,9 +51,9 @@ def halted_partitions(confirming: Sequence[Config]) -> list[Config]:
     return [each for each in partitions if _status(each).get("lost_history", {}).get("halted")]
 
 
-def _orders(config: Config, session: str, after: tuple[str, int], most: int) -> list[Any]:
+def _orders(config: Config, session: str, after: tuple[str, int], most: int) -> list[OrderListed]:
     page = ask_one(config, catalog.OPEN_ORDERS, "", "", session, "", 0, *after, most)
-    return [*map(decode, page["orders"])]
+    return [wire.read(OrderListed, each) for each in page["orders"]]
 
 
 def _has_orders(config: Config, session: str) -> bool:
@@ -66,14 +68,18 @@ def locked_out(halted: Sequence[Config], items: Iterable[Item]) -> dict[str, int
     """The web sessions with open orders of which a trader lacks a login or key, each with the event
     that has issued it. The trader may have discarded the earlier one."""
     sessions: dict[str, int] = {}
-    for item in (each for each in items if halted and each.lacks_access):
-        kind, name, *values = item.grant
-        rows = ask_one(halted[0].of_partition(0), catalog.NAMED_USERS, name)
+    for item in items:
+        grant = grant_of(item)
+        if not halted or not item.lacks_access or grant is None:
+            continue
+        rows = ask_one(halted[0].of_partition(0), catalog.NAMED_USERS, grant.name)
         role, account, _ = User(*rows[0]).rights if rows else (UserRole.NOBODY, "", "")
-        if kind == CommandKind.ADD_USER:
-            account, role = values[:2]
-        elif kind == CommandKind.SET_USER_ROLE:
-            role, account = values[0], values[1] or account
+        if isinstance(grant, AddUser):
+            role = grant.role
+            account = grant.account
+        elif isinstance(grant, SetUserRole):
+            role = grant.role
+            account = grant.account or account
         if role == UserRole.TRADER:
             sessions[web_session(account)] = item.event_seq
     return {name: n for name, n in sessions.items() if any(_has_orders(p, name) for p in halted)}
@@ -84,12 +90,13 @@ def cancel_orders(halted: Sequence[Config], sessions: dict[str, int]) -> list[in
     waiting: list[int] = []
     for config in halted:
         rows = tuple(
-            tuple(LostCancel(event_seq, int(Scope.SESSION), name, "", _last_order(config, name)))
+            LostCancel(event_seq, int(Scope.SESSION), name, "", _last_order(config, name))
             for name, event_seq in sessions.items()
             if _has_orders(config, name)
         )
         for first in range(0, len(rows), ROWS_MAX):
-            command = int(CommandKind.BOOK_AGAIN), (), (), rows[first : first + ROWS_MAX]
+            part = rows[first : first + ROWS_MAX]
+            command = FullBookAgain(CommandKind.BOOK_AGAIN, payments=(), left_out=(), cancels=part)
             waiting += proposals_in(act(config, command, only=config.partition))
     return waiting
 
