@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from replicated_exchange.exchange.commands.nodes import ask, ask_all, change_name
 from replicated_exchange.exchange.config.file import Config
@@ -16,6 +16,7 @@ from replicated_exchange.oms.queries import catalog
 
 if TYPE_CHECKING:
     from replicated_exchange.oms import answers
+    from replicated_exchange.oms.wire import EventRecord
 
 _BREACHES: Final = {
     "margin": "its equity is below its margin",
@@ -25,7 +26,7 @@ _BREACHES: Final = {
 }
 
 
-def breaches(config: Config, events: Iterable[Any]) -> list[answers.Call]:
+def breaches(config: Config, events: Iterable[EventRecord]) -> list[answers.Call]:
     """The open calls of the accounts that these decoded events have changed. The events show only
     new calls, so the nodes are asked."""
     changes = AccountBooked, AccountCalled, ExecutionBusted

@@ -19,6 +19,7 @@ from replicated_exchange.exchange.connections.nodes import Nodes
 from replicated_exchange.exchange.records.all_stores import naming
 from replicated_exchange.exchange.records.store_reader import StoreReader
 from replicated_exchange.exchange.terminal.output import counted, warn
+from replicated_exchange.oms import wire
 from replicated_exchange.oms.events import Event, EventKind, SharesLent
 from replicated_exchange.oms.settlement_dates import date_text
 from replicated_exchange.posttrade.consumer import Unavailable
@@ -196,11 +197,17 @@ def ledgers_of(config: Config) -> LedgerReader:
 def refusal_by_the_ledger(config: Config, events: Iterable[Event]) -> str:
     """Why the ledger has refused the command of these events, which the nodes have taken, or "".
     Only a loan can be. Raises Failed if the ledger does not get there."""
-    lent = next((SharesLent(*each) for each in events if each[0] == EventKind.SHARES_LENT), None)
+    lent = next(
+        (wire.read(SharesLent, each) for each in events if each[0] == EventKind.SHARES_LENT), None
+    )
     if lent is None or not config.has_store:
         return ""
     reader = LedgerReader(config)
     reader.finish()
-    return str(
-        reader.one("clearing_loan", fields=dict(zip(lent._fields[2:], lent[2:], strict=True)))
-    )
+    loan = {
+        "lender": lent.lender,
+        "borrower": lent.borrower,
+        "symbol": lent.symbol,
+        "quantity": lent.quantity,
+    }
+    return str(reader.one("clearing_loan", fields=loan))

@@ -25,6 +25,7 @@ from replicated_exchange.exchange.connections.nodes import Nodes
 from replicated_exchange.exchange.terminal.output import first_lines, listed, report, say
 from replicated_exchange.gateway.all_partitions import answers
 from replicated_exchange.gateway.all_partitions.nodes import AWAY, Partitions, local_number
+from replicated_exchange.oms import wire
 from replicated_exchange.oms.commands import Command
 from replicated_exchange.oms.events import ChangeProposed, CommandRefused, Event, EventKind
 from replicated_exchange.oms.operators.outcomes import TaskWatch, answer_to, result_of
@@ -200,7 +201,7 @@ def act(
     on_answer: Callable[[list[Event]], None] = lambda events: None,
     only: int | None = None,
     **options: Any,
-) -> list[Any]:
+) -> list[Event]:
     """Put commands of an operator into the log, and wait for the end of their work; options and
     result as of admin.submit. The caller must look for a refusal and for a change that waits, as
     `act_or_fail` does. Side effects, such as a dropped proposal, are reported on stderr.
@@ -255,7 +256,7 @@ def _is_same_series(command: Command, following: Command) -> bool:
     return reach_of(command) == reach_of(following) == Reach.COMMON
 
 
-def act_or_fail(config: Config, command: Command, then: str = "", **options: Any) -> list[Any]:
+def act_or_fail(config: Config, command: Command, then: str = "", **options: Any) -> list[Event]:
     """`act` for a command that the exchange may refuse, or keep for a second operator: raises
     ExitWith for both. `then` is as in `end_if_waiting`."""
     events = act(config, command, **options)
@@ -299,9 +300,13 @@ def proposals_in(events: Sequence[Event], done: str = "") -> list[int]:
     with what was `done` before."""
     for event in events:
         if event[0] == EventKind.COMMAND_REFUSED:
-            problem = CommandRefused(*event).problem
+            problem = wire.read(CommandRefused, event).problem
             raise Failed(f"{problem}; {done}" if done else problem)
-    return [ChangeProposed(*each).number for each in events if each[0] == EventKind.CHANGE_PROPOSED]
+    return [
+        wire.read(ChangeProposed, each).number
+        for each in events
+        if each[0] == EventKind.CHANGE_PROPOSED
+    ]
 
 
 def _has_partitions() -> bool:

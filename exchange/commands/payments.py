@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Any, Final
+from typing import TYPE_CHECKING, Final, TypeAlias
 
 import click
 
@@ -22,14 +22,25 @@ from replicated_exchange.exchange.commands.options import Failed, Function, conf
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.terminal import streams
 from replicated_exchange.exchange.terminal.output import LONGEST_LIST, say, warn
-from replicated_exchange.oms.commands import Command, CommandKind
+from replicated_exchange.oms import wire
+from replicated_exchange.oms.commands import (
+    AdjustPositions,
+    FullAdjustCash,
+    FullTransferAssets,
+)
 from replicated_exchange.oms.events import Event
 from replicated_exchange.oms.operators.outcomes import result_of
 from replicated_exchange.oms.queries import catalog
 from replicated_exchange.oms.trading.payments import NOTHING_NEW, reference_problem
 
+if TYPE_CHECKING:
+    from replicated_exchange.oms import answers
+
 _CONFIRMATION_S: Final = 3.0
 _POLL_S: Final = 0.1
+
+Payment: TypeAlias = FullAdjustCash | FullTransferAssets
+"""Its `reference` and `force` must have their defaults: `pay` sets them."""
 
 
 def _checked_reference(_: click.Context, __: click.Parameter, said: str | None) -> str:
@@ -82,10 +93,16 @@ def await_confirmation(config: Config) -> None:
         system.sleep(_POLL_S)
 
 
-def payment_facts(config: Config, command: Command, reference: str) -> Any:
+def payment_facts(
+    config: Config, payment: Payment | AdjustPositions, reference: str
+) -> answers.Payment:
     """The nodes' `warnings` about a payment or a delivery, and its refusal `by_limit`."""
+    if isinstance(payment, AdjustPositions):  # the values of a query cannot be tables
+        values = [int(payment.kind), *(cell for row in payment.positions for cell in row[:3])]
+    else:
+        values = [*wire.trimmed(payment)]
     try:
-        return ask(config, catalog.PAYMENT, int(command[0]), *command[1:], reference)
+        return ask(config, catalog.PAYMENT, *values, reference)
     except Unreachable:  # the nodes of release 0.3 have no such query, and no limit
         return {"warnings": [], "by_limit": ""}
 
@@ -107,22 +124,25 @@ def takes_force(config: Config) -> bool:
         return False
 
 
-def pay(config: Config, command: Command, *, reference: str, force: bool, yes: bool) -> list[Any]:
+def pay(config: Config, payment: Payment, *, reference: str, force: bool, yes: bool) -> list[Event]:
     """Give an AdjustCash or a TransferAssets, and return its events; none if its reference is
     booked already. Raises ExitWith as `act_or_fail` does."""
-    if command[0] == CommandKind.TRANSFER_ASSETS or command[2] < 0:
+    is_payout = isinstance(payment, FullTransferAssets) or payment.amount < 0
+    if is_payout:
         if on_nodes(config, admin.unheld_loss):
             if not force:
                 raise Failed(f"{MAY_BE_PAID}. To pay before that, ask the bank and add --force")
             warn(MAY_BE_PAID)
         await_confirmation(config)
-    facts = payment_facts(config, command, reference)
+    facts = payment_facts(config, payment, reference)
     if force or not facts["by_limit"]:  # otherwise the nodes refuse it
         question, otherwise = "Book it anyway?", "nothing was booked"
         ask_about(facts["warnings"], question, otherwise, yes=yes or force)
-    # Until an upgrade is finished, the nodes accept only the command without these fields.
     is_forced = force and bool(facts["by_limit"])
-    events = act(config, (*command, reference, is_forced) if reference or is_forced else command)
+    if reference or is_forced:
+        events = act(config, payment._replace(reference=reference, force=is_forced))
+    else:  # until an upgrade is finished, the nodes accept only the command without these fields
+        events = act(config, wire.trimmed(payment))
     if repeated := repetition_in(events):
         say(repeated)
         return []

@@ -34,8 +34,9 @@ from replicated_exchange.exchange.connections.node_queries import configuration
 from replicated_exchange.exchange.machine.volumes import seen_by
 from replicated_exchange.exchange.terminal.output import Table, joined, report, say
 from replicated_exchange.gateway.fix.faults.enabling import HAS_SPARE, members_problem
+from replicated_exchange.oms import wire
 from replicated_exchange.oms.commands import HOME, AddReferenceData, CommandKind, Provoke
-from replicated_exchange.oms.events.table import decode
+from replicated_exchange.oms.events.queries import OrderListed
 from replicated_exchange.oms.faults import (
     COUNT_MAX,
     COUNTERPARTY,
@@ -380,7 +381,7 @@ def _partition_for(config: Config, session: str, fault: Fault) -> int:
             facts = ask_one(each, catalog.SESSION, session)
             return bool(facts and facts["open_orders"])
         orders = ask_one(each, catalog.KNOWN_ORDERS, "", "", session, 0, fault.subject)
-        return any(decode(one).leaves_qty for one in orders)
+        return any(wire.read(OrderListed, one).leaves_qty for one in orders)
 
     first, *others = [each.partition for each in concerned(config) if is_open_in(each)] or [HOME]
     if others:

@@ -48,7 +48,7 @@ from replicated_exchange.exchange.config.keys import keys_of
 from replicated_exchange.exchange.config.members import LARGEST_QUANTITY, AccountSection
 from replicated_exchange.exchange.config.risk import PositionRow
 from replicated_exchange.exchange.terminal.output import Table, counted, report, say, warn
-from replicated_exchange.oms import commands
+from replicated_exchange.oms import commands, wire
 from replicated_exchange.oms.accounts.limits import AccountType, Scope
 from replicated_exchange.oms.accounts.payout_texts import withheld_rows
 from replicated_exchange.oms.commands import Command, CommandKind
@@ -179,8 +179,10 @@ def add(
         check_counted(config)
     row = (account, firm, max_order_quantity or section.max_order_quantity, value)
     funds = ((account, int(AccountType[kind.upper()]), units),)
-    command = commands.AddReferenceData(CommandKind.ADD_REFERENCE_DATA, (), (row,), ())
-    act_or_fail(config, (*command, funds))
+    command = commands.FullAddReferenceData(
+        CommandKind.ADD_REFERENCE_DATA, instruments=(), accounts=(row,), sessions=(), funds=funds
+    )
+    act_or_fail(config, command)
     report(_account(config, account), f"{account} is open")
 
 
@@ -275,8 +277,8 @@ def _check_guards(
     ExitWith."""
     warnings: dict[str, None] = {}
     for part in _parts_of(config, rows):
-        cells = (cell for row in part for cell in row[:3])
-        facts = payment_facts(config, (CommandKind.ADJUST_POSITIONS, *cells), reference)
+        delivery = commands.AdjustPositions(CommandKind.ADJUST_POSITIONS, tuple(part))
+        facts = payment_facts(config, delivery, reference)
         if facts["by_limit"] and not force:
             raise Failed(f"{facts['by_limit']}. Nothing was booked")
         warnings |= dict.fromkeys(facts["warnings"])
@@ -311,8 +313,11 @@ def _add_payment(name: str, sign: int, help_text: str) -> None:
     @payment_options
     def move_cash(config: Config, account: str, amount: str, **guards: Any) -> None:
         units = sign * amount_of(amount, decimals=PAYMENT_DECIMALS)
-        events = pay(config, commands.AdjustCash(CommandKind.ADJUST_CASH, account, units), **guards)
-        adjusted = (CashAdjusted(*e).cash for e in events if e[0] == EventKind.CASH_ADJUSTED)
+        payment = commands.FullAdjustCash(CommandKind.ADJUST_CASH, account, units)
+        events = pay(config, payment, **guards)
+        adjusted = (
+            wire.read(CashAdjusted, e).cash for e in events if e[0] == EventKind.CASH_ADJUSTED
+        )
         is_whole = events and not config.partitions  # the event has the cash of one part
         cash = next(adjusted) if is_whole else _account(config, account)["cash"]
         facts = {"account": account, "amount": units, "cash": cash}
@@ -394,11 +399,15 @@ def book_positions(
     parts that the first has not reached. Raises ExitWith, also when they wait for an operator."""
     whole, parts = digest_of(rows).hex(), count()
     answers: list[str] = []
-    forced = (True,) if force and rows and takes_force(config) else ()
+    is_forced = force and bool(rows) and takes_force(config)
 
     def command(some: tuple[Position, ...]) -> Command:
-        plain = commands.AdjustPositions(CommandKind.ADJUST_POSITIONS, some)
-        return (*plain, reference, next(parts), whole, *forced) if reference or forced else plain
+        kind = CommandKind.ADJUST_POSITIONS
+        if not (reference or is_forced):
+            return commands.AdjustPositions(kind, some)
+        return wire.trimmed(
+            commands.FullAdjustPositions(kind, some, reference, next(parts), whole, is_forced)
+        )
 
     def is_repeated(events: list[Event]) -> bool:
         answers.append(repetition_in(events))

@@ -62,11 +62,13 @@ from replicated_exchange.exchange.terminal.output import (
 )
 from replicated_exchange.exchange.terminal.typed_numbers import ungrouped
 from replicated_exchange.gateway.http.api_keys import digest_of
+from replicated_exchange.oms import wire
 from replicated_exchange.oms.accounts.limits import AccountType
 from replicated_exchange.oms.commands import (
     AddTeams,
     ChangeRound,
     CommandKind,
+    FullChangeRound,
     RemoveTeam,
     SetMarkRules,
     SetRoundTimer,
@@ -298,13 +300,17 @@ def _add(
     firm: str | None,
 ) -> list[int]:
     """Add teams, and return the numbers of the changes that wait for a second operator."""
+    cash, shares = start
     waiting: list[int] = []
     with system.executor(_HASHING_THREADS, "passwords") as threads:
         for first in range(0, len(new), TEAMS_TOGETHER):
             part = new[first : first + TEAMS_TOGETHER]
             lines = [line for _, line in part]
             command = AddTeams(
-                *(CommandKind.ADD_TEAMS, *start, int(kind)),
+                CommandKind.ADD_TEAMS,
+                cash=cash,
+                shares=shares,
+                account_type=int(kind),
                 teams=tuple((name, x.account, firm or x.account, x.user) for name, x in part),
                 passwords=tuple(map(str, threads.map(hash_password, (x.password for x in lines)))),
                 key_ids=tuple(line.key_id for line in lines),
@@ -407,7 +413,9 @@ def end(config: Config, number: int | None) -> None:
     The orders of the teams are canceled, and they cannot trade until the reset.
     """
     number = number or _running(config)["round"]
-    act_or_fail(config, ChangeRound(CommandKind.CHANGE_ROUND, number, False, 0, ()))
+    act_or_fail(
+        config, ChangeRound(CommandKind.CHANGE_ROUND, number, starts_next=False, cash=0, shares=())
+    )
     facts, table = _ranking(config, number)
     report(facts, table, "the teams are stopped until `exchange competition reset`")
 
@@ -432,12 +440,20 @@ def reset(
     positions are booked back to the start. Users and keys stay, and other members trade on.
     """
     present = _running(config)
-    number, start = number or present["round"], _start(present, cash, shares)
+    number = number or present["round"]
+    start_cash, start_shares = _start(present, cash, shares)
     if number == present["round"] and not present["has_ended"]:
         question = f"End round {number}, and reset {counted(len(present['teams']), 'team')}?"
         options.confirm(yes, question, "nothing is changed")
-    command = ChangeRound(CommandKind.CHANGE_ROUND, number, True, *start)
-    act_or_fail(config, (*command, duration) if duration else command)
+    command = FullChangeRound(
+        CommandKind.CHANGE_ROUND,
+        number,
+        starts_next=True,
+        cash=start_cash,
+        shares=start_shares,
+        duration_s=duration or 0,
+    )
+    act_or_fail(config, wire.trimmed(command))
     facts, table = _ranking(config, number)
     own = {account for _, account, _, _ in present["teams"]}
     statuses = ask(config, catalog.STATUSES)
@@ -447,7 +463,9 @@ def reset(
             f"{listed(stopped)} are still stopped or restricted: see `exchange risk kill-switch "
             "--list`"
         )
-    sentence = f"round {number + 1} has started, and each team has {start_text(*start)}"
+    sentence = (
+        f"round {number + 1} has started, and each team has {start_text(start_cash, start_shares)}"
+    )
     timer_lines = _timer(config)[1:] if duration else ()
     report(facts | {"next_round": number + 1}, table, sentence, *timer_lines)
 

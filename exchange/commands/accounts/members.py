@@ -21,6 +21,7 @@ from replicated_exchange.exchange.config.process_table import DROP_COPY, Process
 from replicated_exchange.exchange.connections.http_client import CONNECT_ERRORS, get_json
 from replicated_exchange.exchange.connections.pairs import pair_of
 from replicated_exchange.exchange.terminal.output import listed, report, say, tell, wants_json
+from replicated_exchange.oms import wire
 from replicated_exchange.oms.accounts.limits import Scope, Status
 from replicated_exchange.oms.commands import CommandKind, MoveAccount, RemoveSessions, as_tuples
 from replicated_exchange.oms.events import AccountMoved, Event, EventKind, SessionRemoved
@@ -117,7 +118,9 @@ def remove_sessions(config: Config, names: list[str]) -> int:
     for first in range(0, len(names), _REMOVED_TOGETHER):
         some = tuple(names[first : first + _REMOVED_TOGETHER])
         events = act_or_fail(config, RemoveSessions(CommandKind.REMOVE_SESSIONS, some))
-        removed = (SessionRemoved(*e) for e in events if e[0] == EventKind.SESSION_REMOVED)
+        removed = (
+            wire.read(SessionRemoved, e) for e in events if e[0] == EventKind.SESSION_REMOVED
+        )
         orders += sum(each.orders for each in removed)
     return orders
 
@@ -156,9 +159,17 @@ def move_accounts(config: Config, held: ReplicatedConfiguration, *, is_wanted: b
 
 def _moved_in(events: Iterable[Event], account: str) -> AccountMoved:
     """The event of a move that was carried out."""
-    moves = (AccountMoved(*event) for event in events if event[0] == EventKind.ACCOUNT_MOVED)
+    moves = (
+        wire.read(AccountMoved, event) for event in events if event[0] == EventKind.ACCOUNT_MOVED
+    )
     found = [each for each in moves if each.account == account]
-    own = [each for each in found if each[:5] == found[0][:5]]  # one of each partition
+    first = found[0]
+    # Each partition has its own event of the move.
+    own = [
+        each
+        for each in found
+        if (each.owner, each.old_firm, each.firm) == (first.owner, first.old_firm, first.firm)
+    ]
     kept = tuple(dict.fromkeys(row for each in own for row in as_tuples(each.kept)))
     return own[0]._replace(orders=sum(each.orders for each in own), kept=kept)
 

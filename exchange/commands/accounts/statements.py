@@ -37,7 +37,7 @@ from replicated_exchange.exchange.terminal.output import (
     wants_json,
     warn,
 )
-from replicated_exchange.oms import commands
+from replicated_exchange.oms import commands, wire
 from replicated_exchange.oms.accounts.statement import CASH, KINDS, UNEXPLAINED, Line, Statement
 from replicated_exchange.oms.commands import CommandKind
 from replicated_exchange.oms.events import AccountBooked, BookingReason, Event, EventKind
@@ -255,9 +255,11 @@ def transfer(
         raise click.UsageError("name either --cash or --shares")
     quantity, symbol = shares or (0, "")
     amount = 0 if cash is None else amount_of(cash, decimals=PAYMENT_DECIMALS)
-    moved = amount, symbol, quantity, _checked(note)
-    command = commands.TransferAssets(CommandKind.TRANSFER_ASSETS, source, target, *moved)
-    events, reference = pay(config, command, **guards), guards["reference"]
+    payment = commands.FullTransferAssets(
+        CommandKind.TRANSFER_ASSETS, source, target, amount, symbol, quantity, _checked(note)
+    )
+    events = pay(config, payment, **guards)
+    reference = guards["reference"]
     facts = {"reference": reference, "is_repeated": not events} if reference else {}
     _report_bookings(partition_with(config, symbol) if symbol else config, events, **facts)
 
@@ -307,7 +309,9 @@ def _report_bookings(config: Config, events: list[Event], **facts: Any) -> None:
     """The balances and the numbers are those of one partition."""
     partition = config.partition if config.partitions else None
     facts |= {} if partition is None else {"partition": partition}
-    booked = [AccountBooked(*each) for each in events if each[0] == EventKind.ACCOUNT_BOOKED]
+    booked = [
+        wire.read(AccountBooked, each) for each in events if each[0] == EventKind.ACCOUNT_BOOKED
+    ]
     booked = [each for each in booked if each.reason != BookingReason.PARTITION_MOVE]
     names = "number", "account", "amount", "symbol", "quantity", "cash", "position", "reference"
     sentences = (

@@ -40,8 +40,8 @@ from replicated_exchange.exchange.terminal.output import (
     warn,
 )
 from replicated_exchange.matching.types import Side
-from replicated_exchange.oms.events import Event, EventKind
-from replicated_exchange.oms.events.table import decode
+from replicated_exchange.oms import wire
+from replicated_exchange.oms.events import Event, EventKind, OrderAccepted, OrderExecuted
 
 if TYPE_CHECKING:
     from replicated_exchange.posttrade.audit.archived import ArchivedSegment
@@ -183,12 +183,12 @@ def _event_of(
 
 
 def _is_wanted(order_id: int, match_number: int, side: str, event: Event) -> bool:
-    if event[0] != (EventKind.ORDER_EXECUTED if match_number else EventKind.ORDER_ACCEPTED):
-        return False
-    one = decode(event)
-    if match_number:
-        return (one.match_number, one.side == Side.BUY) == (match_number, side == "buy")
-    return bool(one.order_id == order_id)
+    if match_number and event[0] == EventKind.ORDER_EXECUTED:
+        fill = wire.read(OrderExecuted, event)
+        return fill.match_number == match_number and (fill.side == Side.BUY) == (side == "buy")
+    if not match_number and event[0] == EventKind.ORDER_ACCEPTED:
+        return wire.read(OrderAccepted, event).order_id == order_id
+    return False
 
 
 def _event_on_exchange(config: Config, order_id: int, match_number: int, side: str) -> int:

@@ -54,7 +54,12 @@ from replicated_exchange.exchange.terminal.output import (
     warn,
 )
 from replicated_exchange.oms.accounts.corporate_action_entitlements import ActionKind, ActionTerms
-from replicated_exchange.oms.commands import CommandKind, NoteClearing
+from replicated_exchange.oms.commands import (
+    AdjustPositions,
+    CommandKind,
+    FullAdjustCash,
+    NoteClearing,
+)
 from replicated_exchange.oms.events import Event, EventKind
 from replicated_exchange.oms.price import asset_text
 from replicated_exchange.oms.queries import catalog
@@ -474,8 +479,11 @@ def _check_plausible(config: Config, books: _Books, account: str, asset: str, am
                 f"this would take the {_asset_name(asset)} of {account} from {old} to {new}, so "
                 "nothing was booked: check the statement, and add --force if it is right"
             )
-    of_shares = CommandKind.ADJUST_POSITIONS, account, asset, amount
-    payment = of_shares if asset else (CommandKind.ADJUST_CASH, account, amount)
+    payment: AdjustPositions | FullAdjustCash
+    if asset:
+        payment = AdjustPositions(CommandKind.ADJUST_POSITIONS, ((account, asset, amount, 0),))
+    else:
+        payment = FullAdjustCash(CommandKind.ADJUST_CASH, account, amount)
     if refusal := payment_facts(config, payment, "")["by_limit"]:
         raise Failed(refusal)
 

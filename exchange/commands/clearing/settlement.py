@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import asdict, astuple
+from dataclasses import asdict
 from typing import TYPE_CHECKING, Any, Final
 
 import click
@@ -37,7 +37,7 @@ from replicated_exchange.exchange.commands.payments import (
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.config.keys import Kind
 from replicated_exchange.exchange.terminal.output import Table, counted, report, say, warn
-from replicated_exchange.oms import commands
+from replicated_exchange.oms import commands, wire
 from replicated_exchange.oms.commands import CommandKind
 from replicated_exchange.oms.events import EventKind, SettlementOrdered
 from replicated_exchange.oms.price import HIGHEST_PRICE, format_exactly, format_price, parse_price
@@ -138,7 +138,7 @@ def settle(config: Config, date: int | None, no_wait: bool, force: bool) -> None
         raise Failed(doubt)
     events = act_or_fail(config, commands.Settle(CommandKind.SETTLE, date or 0))
     ordered = next(each for each in events if each[0] == EventKind.SETTLEMENT_ORDERED)
-    date = SettlementOrdered(*ordered).date
+    date = wire.read(SettlementOrdered, ordered).date
     if no_wait or not config.has_store:
         report({"date": date, "run": None}, f"the settlement of {date_text(date)} is ordered")
         return
@@ -262,7 +262,11 @@ def _read_price(_: click.Context, __: click.Parameter, said: str) -> int:
 
 def _close_out(config: Config, given: CloseOut, kind: int, force: bool, reference: str) -> None:
     _ask_ledger_first(partition_with(config, given.symbol), given, force)
-    act_or_fail(config, (kind, *astuple(given), reference))
+    command_class = commands.BuyIn if kind == CommandKind.BUY_IN else commands.SellOut
+    command = command_class(
+        kind, given.account, given.symbol, given.quantity, given.price, reference
+    )
+    act_or_fail(config, command)
     done, does = ("bought in", "pays") if kind == CommandKind.BUY_IN else ("sold out", "gets")
     amount, shares = given.quantity * given.price, f"{given.quantity:,} {given.symbol}"
     report(

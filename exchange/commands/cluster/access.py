@@ -28,6 +28,7 @@ from replicated_exchange.exchange.commands.options import (
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.config.settings import first_grants
 from replicated_exchange.exchange.terminal.output import Table, listed, program, report, say
+from replicated_exchange.oms.commands import GrantRole
 
 ROLES = [str(role) for role in Role if role is not Role.NOBODY]
 
@@ -82,7 +83,7 @@ def add(config: Config, name: str) -> None:
         )
     if role != Role.OPERATOR:
         raise Failed(f"{name} already has the role {role}: choose another name")
-    command = (GRANT, name, str(Role.OPERATOR), ())
+    command = GrantRole(GRANT, name, str(Role.OPERATOR), ())
     waiting: list[int] = []
     with _making_certificate(name):
         folder = make_operator_folder(
@@ -134,7 +135,7 @@ def grant(
         with _making_certificate(name):
             path = add_certificate(config.tls.certificates, client_name(name))
         say(f"made {path}")
-    act_or_fail(config, (GRANT, name, str(role), sessions))
+    act_or_fail(config, GrantRole(GRANT, name, str(role), sessions))
     of = f" of {listed(sessions)}" if sessions else ""
     report({"name": name, "role": role, "sessions": sessions}, f"{name} is {role}{of}")
 
@@ -147,7 +148,7 @@ def revoke(config: Config, name: str) -> None:
     if name not in grants:
         raise Failed(f"{name} has no role: `exchange cluster access list` shows all roles")
     _check_operator_left(grants, name)
-    act_or_fail(config, (GRANT, name, str(Role.NOBODY), ()))
+    act_or_fail(config, GrantRole(GRANT, name, str(Role.NOBODY), ()))
     facts = {"name": name, "role": Role.NOBODY, "sessions": []}
     report(facts, f"{name} has no role now, and its connections are closed")
 

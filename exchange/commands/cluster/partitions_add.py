@@ -41,6 +41,7 @@ from replicated_exchange.exchange.terminal.output import (
     report,
     say,
 )
+from replicated_exchange.oms.commands import GrantRole
 from replicated_exchange.oms.commands.partitions import HOME, PARTITIONS_MAX
 from replicated_exchange.oms.queries import catalog
 
@@ -172,7 +173,9 @@ def _grant_roles(config: Config, new: Config) -> None:
     waiting = []
     for name, grant in wanted.items():
         if name not in held:
-            waiting += proposals_in(act(config, (GRANT, name, str(grant.role), grant.sessions)))
+            waiting += proposals_in(
+                act(config, GrantRole(GRANT, name, str(grant.role), grant.sessions))
+            )
     end_if_waiting(waiting, "; then type exchange partitions add again")
 
 

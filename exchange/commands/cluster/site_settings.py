@@ -251,7 +251,11 @@ def _set_for_promotion(
     """No voter answers. The waiting site can only replace a witness that is lost, too."""
     before, after = question.before, question.after
     former = witnesses.get(FORMER_WITNESS)
-    changes_more = question.waiting_site or before[1:3] != after[1:3]
+    changes_more = (
+        question.waiting_site
+        or before.lease_s != after.lease_s
+        or before.wait_for_disk != after.wait_for_disk
+    )
     if former is None or isinstance(former, Facts) or changes_more:
         raise NoQuorum(
             "no node of the active site answers. If that site is lost, run `exchange site promote` "

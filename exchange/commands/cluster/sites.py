@@ -68,7 +68,8 @@ from replicated_exchange.exchange.terminal.output import (
 )
 from replicated_exchange.gateway.operations.described import described, outcome_text
 from replicated_exchange.matching.types import Side
-from replicated_exchange.oms.events import EventKind
+from replicated_exchange.oms.events import Event, EventKind, OrderExecuted
+from replicated_exchange.oms.events.order_fields import OrderFields
 from replicated_exchange.oms.events.schema import as_json as json_of
 from replicated_exchange.oms.events.table import decode
 from replicated_exchange.oms.price import format_price
@@ -438,12 +439,13 @@ def _commands(events: Iterable[LostEvent]) -> dict[int, str]:
     return texts
 
 
-def _describe(values: tuple[Any, ...]) -> str:
-    event = decode(values)
-    what = EventKind(values[0]).name.removeprefix("ORDER_").lower()
+def _describe(plain: Event) -> str:
+    event = decode(plain)
+    assert isinstance(event, OrderFields), "all other events of _SHOWN are operators' commands"
+    what = EventKind(event.kind).name.removeprefix("ORDER_").lower()
     side = Side(event.side).name.lower().replace("_", " ")
     order = f"{event.owner} {event.cl_ord_id!r} {what}: {side}"
-    if values[0] == EventKind.ORDER_EXECUTED:
+    if isinstance(event, OrderExecuted):
         traded = f"{event.last_qty} {event.symbol} at {format_price(event.last_price)}"
         return f"{order} {traded}, match {event.match_number}"
     limit = f" at {format_price(event.price)}" if event.price else ""

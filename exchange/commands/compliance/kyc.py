@@ -49,7 +49,12 @@ from replicated_exchange.exchange.terminal.output import (
     time_text,
     warn,
 )
-from replicated_exchange.oms.commands import CommandKind, NotePersonalData, SetKycStates
+from replicated_exchange.oms import wire
+from replicated_exchange.oms.commands import (
+    CommandKind,
+    FullSetKycStates,
+    NotePersonalData,
+)
 from replicated_exchange.oms.events import EventKind
 from replicated_exchange.oms.events.kyc import (
     ROWS_MAX,
@@ -173,12 +178,16 @@ def set_state(config: Config, accounts: tuple[str, ...], state: int, yes: bool) 
     names = list(dict.fromkeys(accounts))
     if len(names) > ROWS_MAX:
         raise click.UsageError(f"name at most {ROWS_MAX} accounts at a time")
-    command = SetKycStates(CommandKind.SET_KYC_STATES, tuple((name, state) for name in names))
     is_review = state == KycState.AML_REVIEW
     seen = _show_findings(config, names, yes=yes or is_review)
-    events = act(config, (*command, seen) if seen and not is_review else command)
+    command = FullSetKycStates(
+        CommandKind.SET_KYC_STATES,
+        rows=tuple((name, state) for name in names),
+        last_findings=() if is_review else seen,
+    )
+    events = act(config, wire.trimmed(command))
     end_if_waiting(proposals_in(events))
-    done = (KycStateSet(*each) for each in events if each[0] == EventKind.KYC_STATE_SET)
+    done = (wire.read(KycStateSet, each) for each in events if each[0] == EventKind.KYC_STATE_SET)
     orders, name = sum(each.orders for each in done if each.account in names), KycState(state).name
     canceled = f"; {counted(orders, 'open order', 'is', 'are')} being canceled" if orders else ""
     sentence = f"{listed(names)} {'is' if len(names) == 1 else 'are'} {name}{canceled}"

@@ -85,6 +85,7 @@ from replicated_exchange.oms.commands import (
     ChangeInstruments,
     Command,
     CommandKind,
+    GrantRole,
     SetAccessRules,
     SetApprovals,
     SetKycRules,
@@ -383,13 +384,13 @@ def let_gateways_serve(config: Config, only: Container[str] | None = None) -> li
     for name, grant in first_grants(config).items():
         has = grants.get(name)
         if has is None and grant.role == Role.WEB and only is None:
-            waiting += proposals_in(act(config, (GRANT, name, str(grant.role), ())))
+            waiting += proposals_in(act(config, GrantRole(GRANT, name, str(grant.role), ())))
         if has is None or has["role"] != grant.role or grant.role == Role.OPERATOR:
             continue  # an operator has decided otherwise
         new = [session for session in grant.sessions if session not in has["sessions"]]
         new = [session for session in new if only is None or session in only]
         if new and EVERYBODY not in has["sessions"]:
-            command = (GRANT, name, str(grant.role), (*has["sessions"], *new))
+            command = GrantRole(GRANT, name, str(grant.role), (*has["sessions"], *new))
             waiting += proposals_in(act(config, command))
     return waiting
 

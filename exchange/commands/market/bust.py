@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
-from typing import Any
+from typing import Any, TypedDict
 
 import click
 
@@ -24,11 +24,14 @@ from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.connections.node_queries import read_events
 from replicated_exchange.exchange.terminal.output import LONGEST_LIST, first_lines, report
 from replicated_exchange.gateway.records.trade_history import KINDS, WHY_NOT, TradeHistory
+from replicated_exchange.oms import wire
 from replicated_exchange.oms.commands import BustTrade, Command, CommandKind
 from replicated_exchange.oms.events import (
+    AccountBooked,
     BookingReason,
     BustRefusal,
     BustRefused,
+    Event,
     EventKind,
     TradeBusted,
 )
@@ -63,7 +66,8 @@ def bust(config: Config, trades: tuple[range, ...]) -> None:
     have had without it, also after corporate actions. So do the accounts to which it was allocated.
     """
     is_one = len(trades) == 1 and len(trades[0]) == 1
-    events, unknown = list[Any](), list[int]()
+    events: list[wire.EventRecord] = []
+    unknown: list[int] = []
     waiting: list[int] = []
     for each, own in _by_partition(config, trades):
         more, not_found = _bust_all(each, own, is_one)
@@ -115,7 +119,7 @@ def _by_partition(
 
 def _bust_all(
     config: Config, trades: tuple[range, ...], is_one: bool
-) -> tuple[list[Any], list[int]]:
+) -> tuple[list[Event], list[int]]:
     """Return the events of the busts in a partition, and the single numbers that name no trade."""
     # A bust that waits carries its trade, which the nodes may forget and the approver must see.
     waits = ask_one(config, catalog.PROPOSALS)["approvals"] > 1
@@ -124,9 +128,8 @@ def _bust_all(
     by_number = is_one and not waits and 0 < reach["oldest_remembered"] <= trades[0][0]
     if by_number:
         events = _give(config, [BustTrade(CommandKind.BUST_TRADE, trades[0][0], reason())])
-        if (EventKind.BUST_REFUSED, "", trades[0][0], BustRefusal.UNKNOWN_TRADE) not in map(
-            tuple, events
-        ):
+        forgotten = BustRefused(EventKind.BUST_REFUSED, "", trades[0][0], BustRefusal.UNKNOWN_TRADE)
+        if forgotten not in map(tuple, events):
             return events, []
     singles = {one[0] for one in trades if len(one) == 1}
     history = TradeHistory(_AnyOf(trades), auctions=singles)
@@ -141,30 +144,49 @@ def _give(config: Config, commands: Iterable[Command]) -> list[Any]:
     return [event for command in commands for event in act(config, command)]
 
 
-def _adjustments(events: list[Any]) -> list[dict[str, Any]]:
+class _Moved(TypedDict):
+    account: str
+    symbol: str
+    quantity: int
+    amount: int
+
+
+class _Adjusted(_Moved):
+    match_number: int
+
+
+def _bookings(events: Sequence[wire.EventRecord], why: BookingReason) -> list[AccountBooked]:
+    # BookingReported is a subclass, and is no booking.
+    return [each for each in events if type(each) is AccountBooked and each.reason == why]
+
+
+def _adjustments(events: Sequence[wire.EventRecord]) -> list[_Adjusted]:
     """The cash and shares that the busts have moved beyond those of the trades."""
-    booked = (each for each in events if each.kind == EventKind.ACCOUNT_BOOKED)
     return [
-        {"match_number": each.reference}
-        | {name: getattr(each, name) for name in ("account", "symbol", "quantity", "amount")}
-        for each in booked
-        if each.reason == BookingReason.BUST_ADJUSTMENT and (each.quantity or each.amount)
+        _Adjusted(
+            match_number=each.reference,
+            account=each.account,
+            symbol=each.symbol,
+            quantity=each.quantity,
+            amount=each.amount,
+        )
+        for each in _bookings(events, BookingReason.BUST_ADJUSTMENT)
+        if each.quantity or each.amount
     ]
 
 
-def _allocated(events: list[Any]) -> list[dict[str, Any]]:
+def _allocated(events: Sequence[wire.EventRecord]) -> list[_Moved]:
     """The cash and shares, as they were traded, that the corrections of allocations have moved."""
-    rows: dict[tuple[str, str], dict[str, Any]] = {}
-    for each in events:
-        if each.kind == EventKind.ACCOUNT_BOOKED and each.reason == BookingReason.ALLOCATION:
-            empty = {"account": each.account, "symbol": each.symbol, "quantity": 0, "amount": 0}
-            row = rows.setdefault((each.account, each.symbol), empty)
-            row["quantity"] += each.quantity
-            row["amount"] += each.amount
+    rows: dict[tuple[str, str], _Moved] = {}
+    for each in _bookings(events, BookingReason.ALLOCATION):
+        empty = _Moved(account=each.account, symbol=each.symbol, quantity=0, amount=0)
+        row = rows.setdefault((each.account, each.symbol), empty)
+        row["quantity"] += each.quantity
+        row["amount"] += each.amount
     return [row for row in rows.values() if row["quantity"] or row["amount"]]
 
 
-def _moved_text(row: dict[str, Any], cause: str) -> str:
+def _moved_text(row: _Moved, cause: str) -> str:
     quantity, amount = row["quantity"], row["amount"]
     shares = [f"{quantity:+,} share{'s' * (abs(quantity) != 1)}"] if quantity else []
     moved = " and ".join(shares + [f"{format_exactly(amount)} in cash"] * bool(amount))

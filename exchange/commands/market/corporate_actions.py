@@ -47,7 +47,7 @@ from replicated_exchange.oms.events import (
     BookingReason,
     CorporateActionApplied,
     DividendCorrected,
-    EventKind,
+    OrdersCanceled,
     RightsExercised,
 )
 from replicated_exchange.oms.events.table import decode
@@ -189,7 +189,8 @@ def correct_dividend(
     terms = amount, record_date or 0, payment_date or 0, force
     command = CorrectDividend(CommandKind.CORRECT_DIVIDEND, symbol, number, *terms)
     events = [decode(event) for event in act_or_fail(config, command)]
-    done = next(e for e in events if isinstance(e, DividendCorrected) and e.number == number)
+    corrections = (each for each in events if isinstance(each, DividendCorrected))
+    done = next(each for each in corrections if each.number == number)
     old, new = (decimal_text(each, CASH_DECIMALS) for each in (done.cash_before, done.cash))
     lines = []
     if old != new:
@@ -202,7 +203,7 @@ def correct_dividend(
     if done.payment_date and (done.cash or old == new):
         lines.append(f"dividend {number} is paid on {date_text(done.payment_date)}")
     calls = breaches(config, events)
-    facts = {name: getattr(done, name) for name in DividendCorrected._fields[2:]}
+    facts = _facts_of(done)
     report(facts | {"in_breach": calls}, *lines, *breach_lines(calls))
 
 
@@ -281,7 +282,12 @@ def exercise(config: Config, account: str, rights: str, quantity: int) -> None:
     """
     command = ExerciseRights(CommandKind.EXERCISE_RIGHTS, account, rights, quantity)
     events = [decode(event) for event in act_or_fail(config, command)]
-    done = next(e for e in events if isinstance(e, RightsExercised) and e[2:5] == command[1:])
+    exercises = (each for each in events if isinstance(each, RightsExercised))
+    done = next(
+        each
+        for each in exercises
+        if (each.account, each.symbol, each.quantity) == (account, rights, quantity)
+    )
     assigned = {
         each.account: each.quantity
         for each in events
@@ -292,7 +298,7 @@ def exercise(config: Config, account: str, rights: str, quantity: int) -> None:
         f"{name} is short, and is assigned {count:,} {rights}" for name, count in assigned.items()
     ]
     calls = breaches(config, events)
-    facts = {name: getattr(done, name) for name in RightsExercised._fields[2:]}
+    facts = _facts_of(done)
     report(
         facts | {"assigned": assigned, "in_breach": calls},
         f"{account} has paid {quantity:,} {rights} and {format_exactly(done.paid)} for "
@@ -307,6 +313,11 @@ def _effect_of(config: Config, terms: ActionTerms) -> answers.ActionEffect:
     while "continue_with" in effect:
         effect = ask(config, catalog.ACTION_EFFECT, *terms, effect["continue_with"])
     return effect
+
+
+def _facts_of(done: DividendCorrected | RightsExercised) -> dict[str, object]:
+    """The fields of an event, without the two that all events have."""
+    return {name: value for name, value in done._asdict().items() if name not in ("kind", "owner")}
 
 
 def _apply(config: Config, terms: ActionTerms, *, dry_run: bool, force: bool) -> None:
@@ -324,8 +335,15 @@ def _apply(config: Config, terms: ActionTerms, *, dry_run: bool, force: bool) ->
         report(None, *_effect_parts(terms, effect))
     command = ApplyCorporateAction(CommandKind.APPLY_CORPORATE_ACTION, *terms, force)
     events = [decode(event) for event in act_or_fail(config, command)]
-    done = next(e for e in events if isinstance(e, CorporateActionApplied) and e.symbol == symbol)
-    counts = (e.canceled for e in events if e[:4] == (EventKind.ORDERS_CANCELED, "", "", symbol))
+    actions = (each for each in events if isinstance(each, CorporateActionApplied))
+    done = next(each for each in actions if each.symbol == symbol)
+    # The answer to a member's mass cancel has an owner and a client order ID.
+    counts = (
+        each.canceled
+        for each in events
+        if isinstance(each, OrdersCanceled)
+        and (each.owner, each.cl_ord_id, each.symbol) == ("", "", symbol)
+    )
     if (canceled := next(counts, None)) is None:
         canceled = effect["open_orders"]
         if _keeps_orders(terms):  # the smallest dividend is possible at any price

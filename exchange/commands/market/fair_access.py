@@ -27,6 +27,7 @@ from replicated_exchange.exchange.commands.records.events import event_reader
 from replicated_exchange.exchange.config.fair_access import rule_text
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.terminal.output import Table, report
+from replicated_exchange.oms import wire
 from replicated_exchange.oms.commands import CommandKind, SetAccessRules
 from replicated_exchange.oms.events import EventKind, HaltLocked, OrderReleased
 from replicated_exchange.oms.queries import catalog
@@ -108,9 +109,9 @@ def show_report(
         async for batch in reader.batches(Position(number=first - 1) if first else None, last):
             for _, event in batch.events if since_ns <= batch.time_ns < end_ns else ():
                 if event[0] == EventKind.HALT_LOCKED:
-                    if symbol in ("", (halt := HaltLocked(*event)).symbol):
+                    if symbol in ("", (halt := wire.read(HaltLocked, event)).symbol):
                         races.take_halt(halt)
-                elif symbol in ("", (order := OrderReleased(*event)).symbol):
+                elif symbol in ("", (order := wire.read(OrderReleased, event)).symbol):
                     races.take(batch.time_ns, order)
 
     with reraised(ClientRefused, Failed):

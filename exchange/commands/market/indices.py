@@ -27,10 +27,10 @@ from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.input_files.index_members import Row, row_of_word, rows_of_file
 from replicated_exchange.exchange.terminal.output import Table, counted, report
+from replicated_exchange.oms import wire
 from replicated_exchange.oms.commands import (
     AddIndex,
     ChangeIndex,
-    Command,
     CommandKind,
     RemoveIndex,
 )
@@ -99,10 +99,10 @@ def _rows(
     return rows
 
 
-def _act(config: Config, command: Command, sentence: str) -> None:
+def _act(config: Config, command: AddIndex | ChangeIndex | RemoveIndex, sentence: str) -> None:
     events = act_or_fail(config, command)
-    changes = (IndexSet(*each) for each in events if each[0] == EventKind.INDEX_SET)
-    done = next(each for each in changes if each.name == command[1] and not each.symbol)
+    changes = (wire.read(IndexSet, each) for each in events if each[0] == EventKind.INDEX_SET)
+    done = next(each for each in changes if each.name == command.name and not each.symbol)
     facts = {"name": done.name, "level": done.level, "divisor": done.divisor}
     shown = facts | {"level": format_price(done.level), "members": counted(done.members, "member")}
     report(facts | {"members": done.members}, sentence.format_map(shown))

@@ -53,7 +53,7 @@ from replicated_exchange.exchange.config.instrument_names import names_in
 from replicated_exchange.exchange.config.members import LARGEST_QUANTITY, InstrumentSection
 from replicated_exchange.exchange.config.risk import SecurityRow
 from replicated_exchange.exchange.terminal.output import Table, counted, joined, report, warn
-from replicated_exchange.oms import commands
+from replicated_exchange.oms import commands, wire
 from replicated_exchange.oms.accounts.limits import Scope, Status
 from replicated_exchange.oms.commands import CommandKind, SetStatus, SetTradingState
 from replicated_exchange.oms.events import EventKind, TradingAction, TradingState
@@ -193,7 +193,9 @@ def add(
 def _open(config: Config, symbol: str) -> str:
     """Open a new instrument, and return a sentence about it."""
     events = act_or_fail(config, state_change(symbol, TradingState.TRADING))
-    actions = (TradingAction(*each) for each in events if each[0] == EventKind.TRADING_ACTION)
+    actions = (
+        wire.read(TradingAction, each) for each in events if each[0] == EventKind.TRADING_ACTION
+    )
     if any((one.symbol, one.trading_state) == (symbol, TradingState.TRADING) for one in actions):
         return f"{symbol} is listed, and open for trading"
     return f"{symbol} is listed, but does not trade yet: `exchange market status` shows why"

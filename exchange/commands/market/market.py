@@ -48,7 +48,7 @@ from replicated_exchange.exchange.terminal.output import (
     wants_json,
 )
 from replicated_exchange.matching.types import TimeInForce
-from replicated_exchange.oms import commands
+from replicated_exchange.oms import commands, wire
 from replicated_exchange.oms.commands import CommandKind
 from replicated_exchange.oms.events import (
     CancelReason,
@@ -116,7 +116,9 @@ def _add_change(name: str, state: TradingState | None, help_text: str) -> None:
         held = [each for each in all_held if each not in changed]
         ended = [each for each in ended if each not in changed]
         begins_day = any(_is_system_event(e, SystemEventCode.START_OF_SYSTEM_HOURS) for e in events)
-        waiting = [OpeningHeld(*e).symbol for e in events if e[0] == EventKind.OPENING_HELD]
+        waiting = [
+            wire.read(OpeningHeld, e).symbol for e in events if e[0] == EventKind.OPENING_HELD
+        ]
         if wants_json():
             facts = {"trading_state": now, "changed": changed, "held": held, "ended": ended}
             report(facts | {"begins_day": begins_day, "kept_closed": waiting})
@@ -217,7 +219,7 @@ def _change_each(
     config: Config, symbols: Sequence[str], state: TradingState | None, **options: Any
 ) -> list[Any]:
     """Give one command for each symbol, or one for all instruments, and return all their events."""
-    events: list[Any] = []
+    events: list[Event] = []
     done: list[str] = []
     waiting: list[int] = []
     for symbol in dict.fromkeys(symbols or [""]):
@@ -239,11 +241,13 @@ def _check_known(config: Config, symbols: Sequence[str]) -> None:
             check_symbol(symbol, known)
 
 
-def _actions(events: list[Any]) -> list[TradingAction]:
-    return [TradingAction(*event) for event in events if event[0] == EventKind.TRADING_ACTION]
+def _actions(events: list[Event]) -> list[TradingAction]:
+    return [
+        wire.read(TradingAction, event) for event in events if event[0] == EventKind.TRADING_ACTION
+    ]
 
 
-def _reopening_calls(events: list[Any]) -> set[str]:
+def _reopening_calls(events: list[Event]) -> set[str]:
     call = TradingState.AUCTION_CALL, LOSS_REASON
     return {each.symbol for each in _actions(events) if (each.trading_state, each.reason) == call}
 
@@ -316,20 +320,20 @@ class _Completion:
 
 
 def _is_canceled(event: Event, reason: CancelReason) -> bool:
-    return event[0] == EventKind.ORDER_CANCELED and OrderCanceled(*event).reason == reason
+    return event[0] == EventKind.ORDER_CANCELED and wire.read(OrderCanceled, event).reason == reason
 
 
 def _has_expired_with_the_day(event: Event) -> bool:
     has_expired = _is_canceled(event, CancelReason.EXPIRED)
-    return has_expired and OrderCanceled(*event).time_in_force != TimeInForce.GTD
+    return has_expired and wire.read(OrderCanceled, event).time_in_force != TimeInForce.GTD
 
 
 def _is_answer_for_all(event: Event) -> bool:
-    return event[0] == EventKind.ORDERS_CANCELED and not OrdersCanceled(*event).owner
+    return event[0] == EventKind.ORDERS_CANCELED and not wire.read(OrdersCanceled, event).owner
 
 
 def _is_system_event(event: Event, code: SystemEventCode) -> bool:
-    return event[0] == EventKind.SYSTEM_EVENT and SystemEvent(*event).code == code
+    return event[0] == EventKind.SYSTEM_EVENT and wire.read(SystemEvent, event).code == code
 
 
 @acting_verb(market, "end-day", "exchange market end-day")
@@ -399,10 +403,10 @@ def emergency_close(config: Config, symbols: tuple[str, ...], yes: bool) -> None
         is_done=closing.is_done,
     )
     closed = [action.symbol for action in _actions(events)]
-    canceled = sum(OrdersCanceled(*e).canceled for e in events if _is_answer_for_all(e))
+    canceled = sum(wire.read(OrdersCanceled, e).canceled for e in events if _is_answer_for_all(e))
     what = listed(closed) or "nothing, all were already closed"
     sentence = f"closed in an emergency: {what}; {counted(canceled, 'order')} canceled"
-    if any(OrdersCanceled(*e).reason for e in events if _is_answer_for_all(e)):
+    if any(wire.read(OrdersCanceled, e).reason for e in events if _is_answer_for_all(e)):
         raise Failed(f"{sentence}. The other cancels were given up: see `exchange orders`")
     report({"closed": closed, "canceled": canceled}, sentence)
 
@@ -433,7 +437,7 @@ def protect(config: Config) -> None:
     events = act_or_fail(config, protection_command(config.protection, rows))
     canceled = sum(e[0] == EventKind.ORDER_CANCELED for e in events)
     bands = {}
-    for band in (PriceBandSet(*e) for e in events if e[0] == EventKind.PRICE_BAND_SET):
+    for band in (wire.read(PriceBandSet, e) for e in events if e[0] == EventKind.PRICE_BAND_SET):
         edges = [format_price(band.band_low), format_price(band.band_high)]
         bands[band.symbol] = edges if band.reference_price else None
     lines = [f"{name}: {' to '.join(each) if each else 'no band'}" for name, each in bands.items()]

@@ -38,7 +38,6 @@ from replicated_exchange.oms.accounts.margin import (
     OF_THE_EXCHANGE,
     PORTFOLIO_MARGIN,
     US_RULES,
-    MarginRules,
     OwnMargin,
     rule_text,
 )
@@ -48,7 +47,8 @@ from replicated_exchange.oms.price import format_cents, format_due
 from replicated_exchange.oms.queries import catalog
 
 _RATE: Final = BasisPoints(0, HIGHEST_RATE_BPS)
-_US_RATES: Final = MarginRules._fields[: MarginRules._fields.index("liquidates")]
+_US_RATES: Final = "initial_bps", "short_bps", "short_minimum", "low_price_minimum", "min_equity"
+"""The fields of MarginRules that --us sets. The rules of liquidation stay as they are."""
 
 
 @acting_verb(risk, "margin", "exchange risk margin --initial-bps 5000 --short-bps 3000")

@@ -47,10 +47,11 @@ from replicated_exchange.gateway.web.signup.digests import (
     key_in,
     new_code,
 )
+from replicated_exchange.oms import wire
 from replicated_exchange.oms.accounts.limits import AccountType, Limits, limit_text
 from replicated_exchange.oms.commands import (
-    AddInvitations,
     CommandKind,
+    FullAddInvitations,
     RevokeInvitation,
     SetMaxResets,
     SetSignupRules,
@@ -223,9 +224,10 @@ def invite(
         config,
         [(code_digest(code), account) for code, account in codes],
         INVITATIONS_TOGETHER,
-        lambda part: (
-            *AddInvitations(CommandKind.ADD_INVITATIONS, part, uses, end_s, note),
-            *[True] * ranking,
+        lambda part: wire.trimmed(
+            FullAddInvitations(
+                CommandKind.ADD_INVITATIONS, part, uses, end_s, note, has_ranking=ranking
+            )
         ),
     )
     rows = [

@@ -37,11 +37,12 @@ from replicated_exchange.exchange.terminal.output import Table, report, tell, wa
 from replicated_exchange.gateway.http.api_keys import NewKey, new_key
 from replicated_exchange.gateway.http.user_directory import has_last_users
 from replicated_exchange.gateway.login.subjects import forms_of
+from replicated_exchange.oms import wire
 from replicated_exchange.oms.commands import (
-    AddUser,
-    AddUserKey,
     Command,
     CommandKind,
+    FullAddUser,
+    FullAddUserKey,
     LinkUser,
     QueryUsers,
     ResetFactor,
@@ -128,11 +129,13 @@ def add(config: Config, name: str, account: str, firm: str, role: str, **options
         key = new_key()
         credentials = (hashed, key.key_id, key.digest)
         shown |= _key_facts(config, key, end_s)
-    command = AddUser(CommandKind.ADD_USER, name, account, ROLES[role], credentials)
     if problem:
         warn(f"{name} gets no API key: {problem}")
-    more = (firm, end_s) if "expires" in shown else (firm,) * bool(firm)
-    _act_with_secrets(config, (*command, *more), name, shown)
+    key_end_s = end_s if "expires" in shown else 0
+    command = FullAddUser(
+        CommandKind.ADD_USER, name, account, ROLES[role], credentials, firm, key_end_s
+    )
+    _act_with_secrets(config, wire.trimmed(command), name, shown)
     of = f" of account {account}" if account else ", on the operations page"
     of = f" user of firm {firm}" if firm else of
     sentence = f"{name} is {role}{of}.{' This is shown once:' if shown else ''}"
@@ -225,7 +228,7 @@ def _rows_of(
         question = QueryUsers(CommandKind.QUERY_USERS, "", system.token_hex(8))
         is_done = partial(has_last_users, request_id=question.request_id)
         events = on_nodes(config, partial(admin.submit, is_done=is_done), question)
-        answers = (UsersReported(*e) for e in events if e[0] == EventKind.USERS_REPORTED)
+        answers = (wire.read(UsersReported, e) for e in events if e[0] == EventKind.USERS_REPORTED)
         rows = [
             row for one in answers if one.request_id == question.request_id for row in one.users
         ]
@@ -382,8 +385,8 @@ def add_key(config: Config, name: str, key_days: int | None) -> None:
         if problem := refused.get(row["role"]):
             raise click.UsageError(f"the gateways would refuse the key: {problem}")
     shown = _key_facts(config, key, end_s)
-    command = AddUserKey(CommandKind.ADD_USER_KEY, name, (key.key_id, key.digest))
-    _act_with_secrets(config, (*command, end_s) if end_s else command, name, shown)
+    command = FullAddUserKey(CommandKind.ADD_USER_KEY, name, (key.key_id, key.digest), end_s)
+    _act_with_secrets(config, wire.trimmed(command), name, shown)
     report({"name": name, **shown}, f"another key of {name}. This is shown once:", *_lines(shown))
 
 
