@@ -22,6 +22,7 @@ from replicated_exchange.gateway.web.v1.stream import order_update
 from replicated_exchange.matching.types import SELL
 from replicated_exchange.oms.commands import CommandKind as Kind
 from replicated_exchange.oms.events.routing import OF_THE_ROUTER
+from replicated_exchange.oms.events.table import decode
 
 BODY = b'{"symbol": "AAPL", "side": "BUY", "quantity": 100, "price": "100.01", "routable": true}'
 
@@ -42,7 +43,7 @@ def test_a_cancel_is_pending_and_a_fill_names_its_venue(tmp_path):
             with pytest.raises(Unanswered):
                 await trading.cancel("ACC1", order.key)
         (fill,) = lab.nodes.apply((Kind.FILL_CHILD, *at_b, 2, "E1", 20, 100_0100))
-        update = json.loads(order_update("ACC1", 1, 0, fill))
+        update = json.loads(order_update("ACC1", 1, 0, decode(fill)))
         assert (update["event"], update["lastQty"], update["venue"]) == ("EXECUTED", 20, "B")
         lab.nodes.apply((Kind.END_CHILD, *at_b, 2, 20, 0))
         await trading.entry.catch_up("ACC1")
