@@ -22,7 +22,7 @@ def home_last(config: Config) -> list[Config]:
     return [*others, first]
 
 
-def check_one_partition(config: Config, options: Mapping[str, Any]) -> None:
+def check_one_partition(config: Config, options: Mapping[str, object]) -> None:
     """Raise UsageError if one of these options is set, and could mean several partitions."""
     given = [name for name, value in options.items() if value]
     if given and config.partitions and named_partition() is None:
@@ -31,7 +31,9 @@ def check_one_partition(config: Config, options: Mapping[str, Any]) -> None:
         )
 
 
-def facts_of_each(config: Config, facts: Mapping[int, Mapping[str, Any]]) -> Mapping[str, Any]:
+def facts_of_each(
+    config: Config, facts: Mapping[int, Mapping[str, object]]
+) -> Mapping[str, object]:
     """The JSON of a command from that of each partition."""
     if not config.partitions:
         return facts[config.partition]
@@ -59,7 +61,7 @@ def in_turn(config: Config, verb: Callable[[Config], int | None]) -> tuple[list[
     not keep the others from their turn."""
     meta, rows, code = click.get_current_context().meta, [], 0
     for each in concerned(config):
-        row: dict[str, Any] = {"partition": each.partition}
+        row: dict[str, object] = {"partition": each.partition}
         if not wants_json():
             tell(f"partition {each.partition}")
         meta[COLLECTED] = row

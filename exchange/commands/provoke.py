@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import Callable
-from typing import Any, Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple
 
 import click
 
@@ -34,6 +34,7 @@ from replicated_exchange.exchange.connections.node_queries import configuration
 from replicated_exchange.exchange.machine.volumes import seen_by
 from replicated_exchange.exchange.terminal.output import Table, joined, report, say
 from replicated_exchange.gateway.fix.faults.enabling import HAS_SPARE, members_problem
+from replicated_exchange.gateway.session_facts import FaultFacts, FixSessionFacts
 from replicated_exchange.oms import wire
 from replicated_exchange.oms.commands import HOME, AddReferenceData, CommandKind, Provoke
 from replicated_exchange.oms.events.queries import OrderListed
@@ -55,8 +56,6 @@ from replicated_exchange.oms.queries import catalog
 from replicated_exchange.oms.state.reference_data import HIGHEST_QUANTITY
 from replicated_exchange.oms.state.users import web_session
 from replicated_exchange.protocols.fix_dictionary import FIX50SP2
-
-Row: TypeAlias = dict[str, Any]
 
 _ANSWER_S: Final = 10.0
 _POLL_S: Final = 0.02
@@ -328,8 +327,9 @@ def list_faults(config: Config, session: str | None) -> None:
     else:
         target = _find(config, session)
         sessions = {target.session: target.rows}
-    rows = [{"session": name, **row} for name, faults in sessions.items() for row in faults]
-    rows.sort(key=lambda row: row["number"])
+    faults = [(name, fault) for name, own in sessions.items() for fault in own]
+    faults.sort(key=lambda pair: pair[1]["number"])
+    rows = [{"session": name, **fault} for name, fault in faults]
     shown = [{key: value for key, value in row.items() if key not in _IN_TEXT} for row in rows]
     report(rows, Table("faults", shown))
 
@@ -339,7 +339,7 @@ class _Target(NamedTuple):
 
     session: str
     is_web: bool
-    rows: list[Row]
+    rows: list[FaultFacts]
 
 
 def _find(config: Config, name: str) -> _Target:
@@ -402,7 +402,7 @@ def _add_counterparty(config: Config) -> None:
     say(f"added the house account {COUNTERPARTY.account}, which takes the other side of fills")
 
 
-async def _taken(config: Config, target: _Target, fault: Fault) -> Row:
+async def _taken(config: Config, target: _Target, fault: Fault) -> FaultFacts:
     """The gateway's row of a fault, once it waits for the client or has ended."""
     session, earlier = target.session, {row["number"] for row in target.rows}
     deadline_s = system.monotonic() + _ANSWER_S
@@ -419,12 +419,12 @@ async def _taken(config: Config, target: _Target, fault: Fault) -> Row:
     )
 
 
-async def _web_faults(config: Config) -> dict[str, list[Row]]:
+async def _web_faults(config: Config) -> dict[str, list[FaultFacts]]:
     """The faults of all web sessions. Raises ExitWith and Unreachable."""
     gateways = config.of_partition(HOME).processes(WEB)
     asked = (get_json(each.http, "/faults") for each in gateways)
     answers = await asyncio.gather(*asked, return_exceptions=True)
-    copies: dict[tuple[int, str], dict[str, Row]] = {}
+    copies: dict[tuple[int, str], dict[str, FaultFacts]] = {}
     if all(isinstance(each, CONNECT_ERRORS) for each in answers):
         raise Unreachable("no web gateway answers at addresses.web_http: is the exchange up?")
     for gateway, answer in zip(gateways, answers, strict=True):
@@ -435,7 +435,7 @@ async def _web_faults(config: Config) -> dict[str, list[Row]]:
         for session, rows in answer.items():
             for row in rows:
                 copies.setdefault((row["number"], session), {})[gateway.name] = row
-    found: dict[str, list[Row]] = {}
+    found: dict[str, list[FaultFacts]] = {}
     for (_, session), by_name in sorted(copies.items()):
         row = min(by_name.values(), key=lambda each: (_STATES.index(each["state"]), each["left"]))
         waiting = [name for name, each in by_name.items() if each["state"] == "pending"]
@@ -445,7 +445,7 @@ async def _web_faults(config: Config) -> dict[str, list[Row]]:
     return found
 
 
-async def _fix_faults(config: Config, session: str | None) -> dict[str, list[Row]]:
+async def _fix_faults(config: Config, session: str | None) -> dict[str, list[FaultFacts]]:
     """The faults of one FIX session, or of all. The running gateways decide whether this is a test
     exchange, not the file. Raises ExitWith, UsageError and Unreachable."""
     places = config.all_partitions()
@@ -455,7 +455,7 @@ async def _fix_faults(config: Config, session: str | None) -> dict[str, list[Row
     addresses += [one.http for each in places[1:] for one in each.processes(FIX)]
     asked = (get_json(address, "/sessions") for address in addresses)
     answers = await asyncio.gather(*asked, return_exceptions=True)
-    rows: dict[str, Row] = {}
+    rows: dict[str, FixSessionFacts] = {}
     silent = []
     for address, answer in zip(addresses, answers, strict=True):
         if isinstance(answer, CONNECT_ERRORS):

@@ -34,16 +34,16 @@ class BasisPoints(click.IntRange):
         return super().convert(value, param, ctx)
 
 
-def doubts_about_rates(values: Mapping[str, Any], whose: str) -> list[str]:
+def doubts_about_rates(values: Mapping[str, object], whose: str) -> list[str]:
     """One sentence for each margin rate among `values` that is probably meant as a percentage."""
     return [
         f"{name} {rate} of {whose} is only {rate / 100:g} %; for {rate} %, write {rate}%"
         for name in _MARGIN_RATES
-        if 0 < (rate := values.get(name) or 0) < LEAST_PLAUSIBLE_BPS
+        if isinstance(rate := values.get(name), int) and 0 < rate < LEAST_PLAUSIBLE_BPS
     ]
 
 
-def ask_about_rates(values_of: Mapping[str, Mapping[str, Any]], *, yes: bool) -> None:
+def ask_about_rates(values_of: Mapping[str, Mapping[str, object]], *, yes: bool) -> None:
     """Warn of such rates. At a terminal, raise ExitWith unless the operator wants them."""
     doubts = [each for whose in values_of for each in doubts_about_rates(values_of[whose], whose)]
     ask_about(doubts, "Set it anyway?", "nothing was changed", yes=yes)

@@ -20,6 +20,7 @@ from replicated_exchange.cluster.settings import Address
 
 if TYPE_CHECKING:
     from replicated_exchange.cluster.node_status import NodeStatus
+    from replicated_exchange.gateway.control import ReloadAnswer
 
 CONNECT_ERRORS: Final = (OSError,)
 """TimeoutError is one of them."""
@@ -108,7 +109,7 @@ async def enable_faults(folder: Path, timeout_s: float = 10.0) -> str | None:
 
 async def reload_gateway(
     folder: Path, timeout_s: float = 600.0, *, only_removes: bool = False
-) -> dict[str, list[str]]:
+) -> ReloadAnswer:
     """Make the gateway with this data folder read its file; returns gateway.reload.Changes by name.
     Raises Refused, or one of CONNECT_ERRORS if the gateway is not listening."""
     from replicated_exchange.gateway.control import Refused
@@ -116,7 +117,7 @@ async def reload_gateway(
     answer = await _post(folder, "remove" if only_removes else "reload", {}, timeout_s)
     if answer.status != 200:
         raise Refused(answer.text.strip())
-    changes: dict[str, list[str]] = json.loads(answer.text)
+    changes: ReloadAnswer = json.loads(answer.text)
     return changes
 
 

@@ -76,8 +76,9 @@ def carried_out(events: Iterable[Found], is_lost: IsLost) -> list[Decision]:
                     del given[current]
             case ChangeProposed() if current in given:
                 proposals[event.number] = given.pop(current).command
-            case ChangeEnded(number=number, ending=ChangeEnding.APPROVED) if number in proposals:
-                given[found.event_seq] = Decision(found, proposals[number])
+            case ChangeEnded():
+                if event.ending == ChangeEnding.APPROVED and event.number in proposals:
+                    given[found.event_seq] = Decision(found, proposals[event.number])
     # The record of SetKycStates may lack its accounts, so its events are read instead.
     return [each for each in given.values() if each.command[0] != CommandKind.SET_KYC_STATES]
 

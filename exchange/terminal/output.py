@@ -14,7 +14,7 @@ from contextlib import contextmanager
 from contextvars import copy_context
 from datetime import UTC, datetime, tzinfo
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeAlias
 
 import click
 
@@ -31,17 +31,20 @@ LONGEST_LIST: Final = 20
 COLLECTED: Final = "collected_facts"
 """In the context's `meta`: a dict that takes the facts of `report` in place of stdout."""
 
+Cells: TypeAlias = Mapping[str, object]
+"""A row of a table, by column. It is only printed, so a cell may have any value."""
+
 
 class Table(NamedTuple):
     """Rows with their cells by column. Without `columns`, all those of the first row are shown.
     `rows` may be lazy: with --json they are not read."""
 
     title: str
-    rows: Iterable[Mapping[str, Any]]
+    rows: Iterable[Cells]
     columns: Sequence[str] = ()
 
     @classmethod
-    def of_values(cls, title: str, values: Mapping[str, Any]) -> Table:
+    def of_values(cls, title: str, values: Cells) -> Table:
         """A row for each value."""
         return cls(title, [{"what": what, "value": value} for what, value in values.items()])
 

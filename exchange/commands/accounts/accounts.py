@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Container, Mapping, Sequence
+from collections.abc import Container, Sequence
 from itertools import count
 from operator import itemgetter
 from pathlib import Path
@@ -47,7 +47,7 @@ from replicated_exchange.exchange.config.file import Config, read_table
 from replicated_exchange.exchange.config.keys import keys_of
 from replicated_exchange.exchange.config.members import LARGEST_QUANTITY, AccountSection
 from replicated_exchange.exchange.config.risk import PositionRow
-from replicated_exchange.exchange.terminal.output import Table, counted, report, say, warn
+from replicated_exchange.exchange.terminal.output import Cells, Table, counted, report, say, warn
 from replicated_exchange.oms import commands, wire
 from replicated_exchange.oms.accounts.limits import AccountType, Scope
 from replicated_exchange.oms.accounts.payout_texts import withheld_rows
@@ -95,22 +95,25 @@ def accounts() -> None:
 @click.option("--find", default="", help="Only accounts with this text in their name or firm.")
 def list_accounts(config: Config, find: str) -> None:
     """Show each account: cash, equity, daily P&L, status."""
-    facts: dict[str, Any]
+    facts: answers.Accounts
     if find:
-        facts = dict(ask_all(config, catalog.FOUND_ACCOUNTS, find, key="accounts", count="found"))
-        facts["total"] = facts.pop("found")
+        found = ask_all(config, catalog.FOUND_ACCOUNTS, find, key="accounts", count="found")
+        facts = found
+        shown = {key: value for key, value in found.items() if key != "found"}
+        shown["total"] = found["found"]
     else:
-        facts = dict(ask_all(config, catalog.ACCOUNTS))
+        facts = ask_all(config, catalog.ACCOUNTS)
+        shown = dict(facts)
     title, keys = "accounts; cash and positions are not tracked", ["account", "firm"]
     if facts["is_counted"]:
         title = "accounts"
         keys += ["type", "cash", "available", "equity", "day_result"]
     rows = (
-        {key.removesuffix("_result"): _text(key, one[key]) for key in keys}
+        {key.removesuffix("_result"): _text(key, one.get(key)) for key in keys}
         | {"status": one["status"].lower()}
         for one in facts["accounts"]
     )
-    report(facts, Table(title, rows))
+    report(shown, Table(title, rows))
 
 
 @config_verb(accounts, "show", "exchange accounts show ACC1")
@@ -118,23 +121,29 @@ def list_accounts(config: Config, find: str) -> None:
 def show(config: Config, account: str) -> None:
     """Show an account with its positions and P&L."""
     found = _account(config, account)
-    positions: Sequence[Mapping[str, Any]] = ask_all(config, catalog.POSITIONS, account)[
-        "positions"
-    ]
-    money = ("average_cost", "cost", "value", "realized", "unrealized")
-    counts = ("open_buys", "open_sales", "located")
-    rows = [
-        {"symbol": one["symbol"], "shares": f"{one['quantity']:,}"}
-        | {name.replace("_", " "): format_cents(one[name]) for name in money}
-        | {name.replace("_", " "): f"{one[name]:,}" for name in counts}
-        for one in positions
-    ]
+    positions = ask_all(config, catalog.POSITIONS, account)["positions"]
+    rows = map(_position_cells, positions)
     apart = "raised_from", "withheld"
     shown = {name: _text(name, value) for name, value in found.items() if name not in apart}
     tables = Table.of_values(account, shown), Table("positions", rows)
     waiting = withheld_rows([*found.get("withheld", {}).values()])
     notes = (f"withheld: {sentence}" for _, _, sentence in waiting)
     report({**found, "positions": positions}, *tables, *notes)
+
+
+def _position_cells(position: answers.Position) -> Cells:
+    return {
+        "symbol": position["symbol"],
+        "shares": f"{position['quantity']:,}",
+        "average cost": format_cents(position["average_cost"]),
+        "cost": format_cents(position["cost"]),
+        "value": format_cents(position["value"]),
+        "realized": format_cents(position["realized"]),
+        "unrealized": format_cents(position["unrealized"]),
+        "open buys": f"{position['open_buys']:,}",
+        "open sales": f"{position['open_sales']:,}",
+        "located": f"{position['located']:,}",
+    }
 
 
 _quantity_option = click.option(

@@ -10,7 +10,7 @@ import re
 import unicodedata
 from collections.abc import Iterator, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final, TypeAlias
+from typing import TYPE_CHECKING, Final, NamedTuple, TypeAlias, TypedDict
 
 import click
 
@@ -51,6 +51,7 @@ from replicated_exchange.exchange.input_files.teams import (
 )
 from replicated_exchange.exchange.terminal import streams
 from replicated_exchange.exchange.terminal.output import (
+    Cells,
     Table,
     counted,
     listed,
@@ -149,6 +150,28 @@ _round_option = click.option(
 )
 
 
+class _Team(NamedTuple):
+    """A row of `teams` or `proposed` in answers.Competition."""
+
+    name: str
+    account: str
+    user: str
+    key_ids: Sequence[str]
+
+
+class _TimerFacts(TypedDict):
+    round: int
+    ends: str | None
+    remaining_s: int | None
+
+
+class _RankingFacts(TypedDict):
+    round: int
+    started: str
+    ended: str | int | None
+    teams: list[Cells]
+
+
 def _start(
     facts: answers.Competition, cash: str | None, shares: Shares | None
 ) -> tuple[int, Shares]:
@@ -208,10 +231,11 @@ def teams(
                 f"the teams start with {start_text(*before)}: `exchange competition reset` changes "
                 "that for all"
             )
-        known = {team_key(row[0]): row for row in (*facts["teams"], *facts["proposed"])}
+        present = [_Team(*row) for row in (*facts["teams"], *facts["proposed"])]
+        known = {team_key(team.name): team for team in present}
         new = [row for row in rows if team_key(row.team) not in known]
         held = {each["account"]: each for each in ask_all(config, catalog.ACCOUNTS)["accounts"]}
-        kind = kind or (held[facts["teams"][0][1]]["type"] if facts["teams"] else "cash")
+        kind = kind or (held[present[0].account]["type"] if facts["teams"] else "cash")
         found = read_credentials(keys)
         credentials = found if _is_of_this_competition(found, known) else {}
         if new:
@@ -257,10 +281,10 @@ def _alone_in(folder: Path) -> Iterator[None]:
         os.close(descriptor)
 
 
-def _is_of_this_competition(credentials: dict[str, Credentials], known: dict[str, Any]) -> bool:
+def _is_of_this_competition(credentials: dict[str, Credentials], known: dict[str, _Team]) -> bool:
     """Whether a team has or awaits one of these keys. Otherwise the file may be from before a
     reset or from another exchange, and its secrets must not become valid again."""
-    key_ids = {key_id for *_, own in known.values() for key_id in own}
+    key_ids = {key_id for team in known.values() for key_id in team.key_ids}
     return any(line.key_id in key_ids for line in credentials.values())
 
 
@@ -268,14 +292,15 @@ def _draw(
     config: Config,
     new: Sequence[TeamRow],
     credentials: dict[str, Credentials],
-    held: dict[str, Any],
-    known: dict[str, Any],
+    held: dict[str, answers.AccountRow],
+    known: dict[str, _Team],
 ) -> None:
     """Add a line to `credentials` for each new team. A line of an interrupted run stays. That of a
     removed team does not, because its account is still in use."""
     users = (user["name"] for user in user_rows(config))
     firms = (each["firm"] for each in held.values())
-    in_use = {*held, *firms, *users, *config.by_name("accounts"), *(t[1] for t in known.values())}
+    of_teams = (team.account for team in known.values())
+    in_use = {*held, *firms, *users, *config.by_name("accounts"), *of_teams}
     in_use = {name.upper() for name in in_use}
     if refused := [row.account for row in new if row.account.upper() in in_use]:
         raise Failed(
@@ -337,12 +362,12 @@ def _protect_marks(config: Config, highest_mark: int) -> list[int]:
 
 
 def _warn_of_missing_keys(
-    path: Path, known: dict[str, Any], credentials: dict[str, Credentials]
+    path: Path, known: dict[str, _Team], credentials: dict[str, Credentials]
 ) -> None:
     users = [
-        user
-        for key, (_, _, user, key_ids) in known.items()
-        if key not in credentials or credentials[key].key_id not in key_ids
+        team.user
+        for key, team in known.items()
+        if key not in credentials or credentials[key].key_id not in team.key_ids
     ]
     if users:
         warn(
@@ -393,16 +418,16 @@ def timer(config: Config, duration: int | None, cancel: bool, number: int | None
     report(*_timer(config))
 
 
-def _timer(config: Config) -> tuple[dict[str, Any], str]:
+def _timer(config: Config) -> tuple[_TimerFacts, str]:
     present = _running(config)
-    facts = {"round": present["round"], "ends": None, "remaining_s": None}
+    facts = _TimerFacts(round=present["round"], ends=None, remaining_s=None)
     if not (ends_ns := present.get("ends_ns")):  # a node of an earlier release has no timer
         state = "is over" if present["has_ended"] else "has no timer"
         return facts, f"round {present['round']} {state}"
     ends = time_text(ends_ns, local_calendar(config).zone)
     left_s = max(0, -((system.time_ns() - ends_ns) // 10**9))
     sentence = f"round {present['round']} ends in {duration_text(left_s) or '0s'}, at {ends}"
-    return facts | {"ends": ends, "remaining_s": left_s}, sentence
+    return _TimerFacts(round=present["round"], ends=ends, remaining_s=left_s), sentence
 
 
 @acting_verb(competition, "end", "exchange competition end")
@@ -416,7 +441,7 @@ def end(config: Config, number: int | None) -> None:
     act_or_fail(
         config, ChangeRound(CommandKind.CHANGE_ROUND, number, starts_next=False, cash=0, shares=())
     )
-    facts, table = _ranking(config, number)
+    facts, table, _ = _ranking(config, number)
     report(facts, table, "the teams are stopped until `exchange competition reset`")
 
 
@@ -454,7 +479,7 @@ def reset(
         duration_s=duration or 0,
     )
     act_or_fail(config, wire.trimmed(command))
-    facts, table = _ranking(config, number)
+    facts, table, _ = _ranking(config, number)
     own = {account for _, account, _, _ in present["teams"]}
     statuses = ask(config, catalog.STATUSES)
     stopped = sorted({row["name"] for row in statuses if row["scope"] != "session"} & own)
@@ -467,7 +492,7 @@ def reset(
         f"round {number + 1} has started, and each team has {start_text(start_cash, start_shares)}"
     )
     timer_lines = _timer(config)[1:] if duration else ()
-    report(facts | {"next_round": number + 1}, table, sentence, *timer_lines)
+    report({**facts, "next_round": number + 1}, table, sentence, *timer_lines)
 
 
 def _running(config: Config) -> answers.Competition:
@@ -488,20 +513,22 @@ def ranking(config: Config, number: int | None, as_csv: bool) -> None:
     """
     if as_csv and wants_json():
         raise click.UsageError("choose --csv or --json")
-    facts, table = _ranking(config, number or 0)
+    facts, table, rows = _ranking(config, number or 0)
     if not as_csv:
         report(facts, table)
         return
     writer = csv.writer(streams.stdout(), lineterminator="\n")
     writer.writerow(("rank", "team", "account", "result", "return_percent", "value", "capital"))
-    for row in (Ranked(**each) for each in facts["teams"]):
-        amounts = (format_cents(each).replace(",", "") for each in (row.result, *row[-2:]))
+    for row in rows:
+        amounts = (
+            format_cents(each).replace(",", "") for each in (row.result, row.value, row.capital)
+        )
         result, value, capital = amounts
         names = no_formula(row.team), no_formula(row.account)
         writer.writerow((row.rank, *names, result, _percent(row.return_bps), value, capital))
 
 
-def _ranking(config: Config, number: int) -> tuple[dict[str, Any], Table]:
+def _ranking(config: Config, number: int) -> tuple[_RankingFacts, Table, list[Ranked]]:
     found = ask(config, catalog.ROUND, number)
     if not found["rounds"]:
         raise Failed(f"{_NO_COMPETITION}. The operations page ranks customers under Sign-ups")
@@ -523,8 +550,10 @@ def _ranking(config: Config, number: int) -> tuple[dict[str, Any], Table]:
         | {"value": format_cents(row.value)}
         for row in rows
     )
-    facts = {"round": found["round"], "started": started, "ended": ended}
-    return facts | {"teams": [row._asdict() for row in rows]}, Table(title, shown)
+    facts = _RankingFacts(
+        round=found["round"], started=started, ended=ended, teams=[row._asdict() for row in rows]
+    )
+    return facts, Table(title, shown), rows
 
 
 def _percent(bps: int | None) -> str:

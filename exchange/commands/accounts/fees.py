@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
-from typing import Any, Final
+from collections.abc import Iterator, Sequence
+from typing import TYPE_CHECKING, Any, Final
 
 import click
 
@@ -26,7 +26,9 @@ from replicated_exchange.oms.handlers.accounts import no_such
 from replicated_exchange.oms.price import decimal_text
 from replicated_exchange.oms.queries import catalog
 
-Facts = Mapping[str, Any]
+if TYPE_CHECKING:
+    from replicated_exchange.oms import answers
+
 
 _HELP: Final = {
     "add": "Displayed shares that rested in the book.",
@@ -56,15 +58,16 @@ def show(config: Config, account: str) -> None:
     With ACCOUNT, show only its rates and fees.
     """
     found = ask(config, catalog.FEES, account)
-    one, facts = found["account"], {key: each for key, each in found.items() if key != "account"}
-    if not facts["is_counted"]:
+    one = found["account"]
+    facts = _without_account(found)
+    if not found["is_counted"]:
         report(facts | {"accounts": []}, "no fees: this exchange does not track balances")
         return
     if account and one is None:
         raise Failed(no_such("account", account))
     accounts = [one] if one else ask_all(config, catalog.FEE_ACCOUNTS)["fee_accounts"]
     tiers = {one["tier"], one["next_tier"]} if one else set()
-    parts: list[str | Table] = [*_rate_tables(facts, tiers)]
+    parts: list[str | Table] = [*_rate_tables(found, tiers)]
     shown = [
         each
         for each in accounts
@@ -76,9 +79,13 @@ def show(config: Config, account: str) -> None:
         parts.append(f"and {len(shown) - LONGEST_LIST:,} more; see --json")
     today, total = _money(found["fee_account"]["today"]), _money(found["fee_account"]["total"])
     parts.append(f"the exchange's fee account has {total}, of which {today} today")
-    if config.fees and _given(facts) != set(fees_command(config.fees).rates):
+    if config.fees and _given(found) != set(fees_command(config.fees).rates):
         parts.append(f"{FILE_NAME} has other rates: `exchange fees set --from-file` applies them")
     report(facts | {"accounts": accounts}, *parts)
+
+
+def _without_account(found: answers.Fees) -> dict[str, object]:
+    return {key: value for key, value in found.items() if key != "account"}
 
 
 def _read_rate(ctx: click.Context, param: click.Parameter, text: str | None) -> Rate | None:
@@ -147,15 +154,15 @@ def set_fees(
     kinds = [event[0] for event in events]
     is_changed = EventKind.FEE_RATES_SET in kinds or EventKind.FEE_TIERS_SET in kinds
     canceled = kinds.count(EventKind.ORDER_CANCELED)
-    facts = dict(ask(config, catalog.FEES, ""))
-    del facts["account"]
+    found = ask(config, catalog.FEES, "")
+    facts = _without_account(found)
     lines = ["the fees are already as you have set them"]
     if is_changed:
         later = "the start of the next trading day; --now applies it at once"
         lines = [f"the change applies from {'now on' if now else later}"]
     if canceled:
         lines.append(f"purchases canceled because their cash does not cover the fees: {canceled:,}")
-    tables = _rate_tables(facts, set() if tier is None else {tier})
+    tables = _rate_tables(found, set() if tier is None else {tier})
     report(facts | {"is_changed": is_changed, "canceled": canceled}, *tables, *lines)
 
 
@@ -176,7 +183,7 @@ def _whole_file(config: Config) -> SetFees:
     return command._replace(cleared=tuple(tiers), tiers=command.tiers + others)
 
 
-def _given(facts: Facts) -> set[tuple[Any, ...]]:
+def _given(facts: answers.Fees) -> set[tuple[Any, ...]]:
     """The rates that are set for the next trading day, as rows of SetFees."""
     return {
         (row["tier"], LIQUIDITIES[row["liquidity"]], row["below_one"], *_rate(row))
@@ -185,11 +192,11 @@ def _given(facts: Facts) -> set[tuple[Any, ...]]:
     }
 
 
-def _rate(row: Facts) -> Rate:
+def _rate(row: answers.FeeRate) -> Rate:
     return Rate(row["per_share"], row["per_value"])
 
 
-def _rate_tables(facts: Facts, tiers: set[str]) -> Iterator[str | Table]:
+def _rate_tables(facts: answers.Fees, tiers: set[str]) -> Iterator[str | Table]:
     """A table for each of these tiers, or for all. A column that repeats another is left out."""
     days = facts["rates"], facts["next_rates"] or facts["rates"]
     if not any(row["is_set"] for rows in days for row in rows):
@@ -213,18 +220,20 @@ def _rate_tables(facts: Facts, tiers: set[str]) -> Iterator[str | Table]:
         )
 
 
-def _columns(rows: Sequence[Facts], tier: str) -> list[list[str]]:
+def _columns(rows: Sequence[answers.FeeRate], tier: str) -> list[list[str]]:
     """The rates of a tier from 1.00 on, and below; dashes if the tier does not exist."""
     found = {(r["liquidity"], r["below_one"]): str(_rate(r)) for r in rows if r["tier"] == tier}
     return [[found.get((name, is_low), "-") for name in LIQUIDITIES] for is_low in (False, True)]
 
 
-def _account_row(facts: Facts) -> dict[str, str]:
+def _account_row(facts: answers.FeeAccount) -> dict[str, str]:
     tier, later = facts["tier"], facts["next_tier"]
     return {
         "account": facts["account"],
         "tier": tier if later == tier else f"{tier}, next day {later}",
-        **{name: _money(facts[name]) for name in ("today", "total", "held")},
+        "today": _money(facts["today"]),
+        "total": _money(facts["total"]),
+        "held": _money(facts["held"]),
     }
 
 

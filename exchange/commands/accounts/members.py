@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
-from typing import Any, Final
+from typing import Final, TypedDict
 
 import click
 
@@ -54,12 +54,30 @@ def move(config: Config, account: str, firm: str, new_firm: bool) -> None:
     report(_move_facts(moved), *_move_lines(config, moved), remedy)
 
 
+class _MoveFacts(TypedDict):
+    account: str
+    old_firm: str
+    firm: str
+    orders: int
+    kept_statuses: list[dict[str, str]]
+    revoked_users: list[str]
+
+
+class StepFacts(TypedDict, total=False):
+    removed_sessions: list[str]
+    canceled_orders: int
+    sessions_not_removed: list[str]
+    drop_copies_not_removed: list[str]
+    moved_accounts: list[_MoveFacts]
+    accounts_not_moved: list[str]
+
+
 @dataclass
 class Step:
     """The result of a step of `apply`. Its sentences are printed at once, because a later step may
     be refused. `facts` are for --json, and `at_gateways` has the clients that each has removed."""
 
-    facts: dict[str, Any] = field(default_factory=dict)
+    facts: StepFacts = field(default_factory=StepFacts)
     waiting: list[int] = field(default_factory=list)
     at_gateways: dict[str, list[str]] = field(default_factory=dict)
     has_printed: bool = False
@@ -174,16 +192,21 @@ def _moved_in(events: Iterable[Event], account: str) -> AccountMoved:
     return own[0]._replace(orders=sum(each.orders for each in own), kept=kept)
 
 
-def _move_facts(moved: AccountMoved) -> dict[str, Any]:
+def _move_facts(moved: AccountMoved) -> _MoveFacts:
     """A move as --json prints it."""
     kept = [
         {"scope": Scope(scope).name.lower(), "name": name, "symbol": symbol}
         | {"status": Status(status).name}
         for scope, name, symbol, status in moved.kept
     ]
-    names = {"account": moved.account, "old_firm": moved.old_firm, "firm": moved.firm}
-    revoked = list(moved.revoked)
-    return {**names, "orders": moved.orders, "kept_statuses": kept, "revoked_users": revoked}
+    return {
+        "account": moved.account,
+        "old_firm": moved.old_firm,
+        "firm": moved.firm,
+        "orders": moved.orders,
+        "kept_statuses": kept,
+        "revoked_users": list(moved.revoked),
+    }
 
 
 def _move_lines(config: Config, moved: AccountMoved) -> Iterator[str]:

@@ -30,6 +30,7 @@ from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.records.statements import Excerpt, joined, read_excerpt
 from replicated_exchange.exchange.terminal import streams
 from replicated_exchange.exchange.terminal.output import (
+    Cells,
     Table,
     report,
     say,
@@ -202,8 +203,8 @@ async def _read(config: Config, excerpt: Excerpt, *, uses_store: bool) -> None:
         await read_excerpt((reader, of_all), excerpt, end, *held, stored if uses_store else None)
 
 
-def _cells(line: Line, zone: tzinfo) -> dict[str, Any]:
-    values = (
+def _cells(line: Line, zone: tzinfo) -> dict[str, str | int]:
+    values: tuple[str | int, ...] = (
         *(time_text(line.time_ns, zone), line.event_seq or "", line.booking or "", line.reason),
         *(line.symbol, line.quantity or "", money_text(line.price) if line.price else ""),
         *(money_text(line.amount), money_text(line.cash), line.position if line.symbol else ""),
@@ -212,11 +213,11 @@ def _cells(line: Line, zone: tzinfo) -> dict[str, Any]:
     return dict(zip(_COLUMNS, values, strict=True))
 
 
-def _table_row(line: Line, zone: tzinfo) -> dict[str, Any]:
+def _table_row(line: Line, zone: tzinfo) -> Cells:
     row = _cells(line, zone)
     del row["event"]
     return row | {
-        "time": row["time"][:19].replace("T", " "),
+        "time": time_text(line.time_ns, zone)[:19].replace("T", " "),
         "reason": line.reason.replace("_", " "),
         "amount": format_exactly(line.amount) if line.amount else "",
         "cash": format_exactly(line.cash),

@@ -6,7 +6,8 @@ import csv
 import shutil
 import textwrap
 from itertools import starmap
-from typing import Any, Final
+from pathlib import Path
+from typing import Any, Final, NamedTuple
 
 import click
 
@@ -74,7 +75,12 @@ def list_actions(config: Config, last: int | None, wants_all: bool, **options: A
     to_ns = time_option("--to", options["end"], calendar) if options["end"] else _ALL
     count = last or (_ALL if wants_all or from_ns else _LAST)
     places = [config] if options["archive"] else concerned(config)
-    lists = of_those_there(places, lambda each: _actions(each, count, from_ns, to_ns, options))
+    lists = of_those_there(
+        places,
+        lambda each: _actions(
+            each, count, from_ns, to_ns, _Source(options["archive"], options["key"])
+        ),
+    )
     found = [(one, each) for each, actions in lists for one in actions]
     if places[1:]:
         found = sorted(found, key=lambda pair: pair[0].time_ns)[-count:]
@@ -91,17 +97,22 @@ def list_actions(config: Config, last: int | None, wants_all: bool, **options: A
         _print_list([_table_row(row) for row in rows])
 
 
-def _actions(
-    config: Config, count: int, from_ns: int, to_ns: int, options: dict[str, Any]
-) -> list[Action]:
+class _Source(NamedTuple):
+    """The values of --archive and --key."""
+
+    archive: str | None
+    key: Path | None
+
+
+def _actions(config: Config, count: int, from_ns: int, to_ns: int, source: _Source) -> list[Action]:
     """Those of one partition."""
-    of_nodes = [] if options["archive"] else list(starmap(Action, ask(config, catalog.AUDIT)))
+    of_nodes = [] if source.archive else list(starmap(Action, ask(config, catalog.AUDIT)))
     actions = [one for one in of_nodes if from_ns <= one.time_ns < to_ns][-count:]
     # Only the archive has commands that a restore has lost. The latest few need neither.
     is_whole = len(of_nodes) < ACTIONS_MAX and not config.archive.is_configured
     is_recent = count <= ACTIONS_MAX and (from_ns, to_ns) == (0, _ALL)
-    if options["archive"] or not (is_whole or is_recent):
-        actions = _reaching_back(config, (count, from_ns, to_ns), of_nodes, options)
+    if source.archive or not (is_whole or is_recent):
+        actions = _reaching_back(config, (count, from_ns, to_ns), of_nodes, source)
     return actions
 
 
@@ -146,7 +157,7 @@ def paragraphs(table: Styled, width: int) -> list[str]:
 
 
 def _reaching_back(
-    config: Config, selection: tuple[int, int, int], of_nodes: list[Action], options: dict[str, Any]
+    config: Config, selection: tuple[int, int, int], of_nodes: list[Action], source: _Source
 ) -> list[Action]:
     from replicated_exchange.cluster.errors import ClientRefused
     from replicated_exchange.cluster.gaps import Gaps
@@ -161,15 +172,15 @@ def _reaching_back(
     from replicated_exchange.exchange.records.own_records import confirm_archive
     from replicated_exchange.posttrade.archive.actions import with_details
 
-    wanted, location = Selection(*selection), options["archive"]
+    wanted, location = Selection(*selection), source.archive
     if location:
-        with opened(config, location, options["key"]) as archive:
+        with opened(config, location, source.key) as archive:
             return wanted.of([one.action for one in archived_actions(archive, wanted, Gaps())])
     reader, found, after = event_reader(config, None, kinds=KINDS), [], 0
     with reraised(ClientRefused, Failed):
         if config.archive.is_configured:
             gaps = system.run(reader.gaps())
-            with opened(config, "", options["key"]) as archive:
+            with opened(config, "", source.key) as archive:
                 confirm_archive(config, archive.location, archive.segments())
                 after = end_of(archive.segments(), gaps)
                 found = archived_actions(archive, wanted, gaps)

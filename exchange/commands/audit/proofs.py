@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from functools import cache, partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, TypedDict
 
 import click
 
@@ -142,7 +142,7 @@ def prove(
         event_seq = event or _event_of(None if archive else config, parts, *wanted)
         maker = Prover(None if archive else witnesses(config), parts)
         made = maker.inclusion(event_seq)
-    facts: dict[str, Any] = _event_facts(made) | {"is_lost": maker.is_lost}
+    facts = _event_facts(made)
     if not event and not _is_wanted(*wanted, read_leaf(made.leaf).event or (0,)):
         raise Failed(
             f"event {event_seq} is not the one that was asked for: the store or the archive "
@@ -155,7 +155,13 @@ def prove(
         )
     owner = facts["event"]["owner"]
     what = facts["event"]["type"] + (f" of {owner}" if owner else "")
-    _write(made, output, maker.remarks, facts, f"event {event_seq}, {what}")
+    _write(
+        made,
+        output,
+        maker.remarks,
+        {**facts, "is_lost": maker.is_lost},
+        f"event {event_seq}, {what}",
+    )
 
 
 def _event_of(
@@ -236,7 +242,7 @@ def _write(
     made: Inclusion | Consistency | Checkpoint,
     output: Path | None,
     remarks: Sequence[str],
-    facts: dict[str, Any],
+    facts: Mapping[str, object],
     what: str = "",
 ) -> None:
     from replicated_exchange.cluster.server.small_files import write_file
@@ -250,7 +256,7 @@ def _write(
             write_file(output, text.encode())
     signers = [each.name for each in signed.signatures]
     if wants_json():
-        report(facts | _checkpoint_facts(signed, signers) | {"text": text})
+        report({**facts, **_checkpoint_facts(signed, signers), "text": text})
     elif output is None:
         streams.echo(text.encode(), nl=False)
     else:
@@ -280,17 +286,19 @@ def verify(file: Path, keys: Sequence[str], signatures: int | None) -> None:
             f"{file} continues an older checkpoint: check both with `exchange audit consistency`"
         )
     signed, signers = checkpoint_in(found), _signers(file, found, trusted, signatures)
-    facts: dict[str, Any] = {"valid": True, **_checkpoint_facts(signed, signers)}
+    facts = {"valid": True, **_checkpoint_facts(signed, signers)}
     lines = [f"tree {signed.origin}, {_events_text(signed)}", f"signed by {', '.join(signers)}"]
     if not isinstance(found, Inclusion):
         report(facts, "valid: a checkpoint", *lines)
         return
-    facts |= _event_facts(found)
-    event, heading = facts["event"], f"valid: event {facts['event_seq']}"
+    proved = _event_facts(found)
+    facts.update(proved)
+    event = proved["event"]
+    heading = f"valid: event {proved['event_seq']}"
     if event is None:
         report(facts, f"{heading} is secret or the answer to a query", *lines)
         return
-    heading += f" at {_exact_time(facts['time_ns'])}"
+    heading += f" at {_exact_time(proved['time_ns'])}"
     fields = [{"field": name, "value": value} for name, value in in_words(event).items()]
     report(facts, heading, *lines, Table(event["type"], fields))
 
@@ -384,7 +392,22 @@ def _events_text(signed: Checkpoint) -> str:
     return f"events {signed.events[0]} to {signed.events[-1]}"
 
 
-def _checkpoint_facts(signed: Checkpoint, signers: Sequence[str]) -> dict[str, Any]:
+class _CheckpointFacts(TypedDict):
+    origin: str
+    first_event: int
+    last_event: int
+    root: str
+    signed_by: list[str]
+
+
+class _EventFacts(TypedDict):
+    event_seq: int
+    time_ns: int
+    event: dict[str, Any] | None
+    """The JSON of an event of any kind; None if the tree has only its number."""
+
+
+def _checkpoint_facts(signed: Checkpoint, signers: Sequence[str]) -> _CheckpointFacts:
     return {
         "origin": signed.origin,
         "first_event": signed.events[0],
@@ -394,10 +417,14 @@ def _checkpoint_facts(signed: Checkpoint, signers: Sequence[str]) -> dict[str, A
     }
 
 
-def _event_facts(proof: Inclusion) -> dict[str, Any]:
+def _event_facts(proof: Inclusion) -> _EventFacts:
     from replicated_exchange.oms.events.schema import as_json
     from replicated_exchange.posttrade.audit.leaves import read_leaf
 
     with reraised(ValueError, lambda why: Failed(f"the proof holds, but {why}")):
         event_seq, time_ns, event = read_leaf(proof.leaf)
-        return {"event_seq": event_seq, "time_ns": time_ns, "event": event and as_json(event)}
+        return {
+            "event_seq": event_seq,
+            "time_ns": time_ns,
+            "event": as_json(event) if event else None,
+        }

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping, Sequence
 from datetime import UTC, datetime
-from typing import Any
+from typing import TypedDict
 
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.exchange.commands.nodes import concerned, of_those_there
@@ -11,7 +12,7 @@ from replicated_exchange.exchange.commands.options import cli, config_verb
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.connections.nodes import Nodes
 from replicated_exchange.exchange.status.elections import Election, read_elections
-from replicated_exchange.exchange.terminal.output import Table, joined, report, say
+from replicated_exchange.exchange.terminal.output import Cells, Table, joined, report, say
 
 
 @config_verb(cli, "cluster elections", "exchange cluster elections")
@@ -23,19 +24,31 @@ def list_elections(config: Config) -> None:
     last 100 elections, and one node that answers is enough.
     """
     found = of_those_there(concerned(config), lambda each: system.run(read_elections(Nodes(each))))
-    facts: list[dict[str, Any]] = []
+    facts: list[Mapping[str, object]] = []
     tables = []
     for each, (elections, missing) in found:
         where = f" of partition {each.partition}" if config.partitions else ""
         label = {"partition": each.partition} if config.partitions else {}
-        facts += [label | _facts(election) for election in elections]
+        facts += [{**label, **_facts(election)} for election in elections]
         tables.append(Table(f"Elections{where}", map(_shown, elections)))
         for problem in missing.values():
             say(f"the list{where} is that of the other nodes, because {problem}")
     report({"elections": facts}, *tables)
 
 
-def _facts(election: Election) -> dict[str, Any]:
+class _ElectionFacts(TypedDict):
+    time: str
+    time_ns: int
+    term: int
+    old_leader_id: int | None
+    new_leader_id: int
+    voter_ids: Sequence[int]
+    pause_ms: float | None
+    resent_count: int | None
+    cause: str
+
+
+def _facts(election: Election) -> _ElectionFacts:
     moment = datetime.fromtimestamp(election.time_ns / 1e9, UTC)
     return {
         "time": moment.isoformat(timespec="milliseconds"),
@@ -50,7 +63,7 @@ def _facts(election: Election) -> dict[str, Any]:
     }
 
 
-def _shown(election: Election) -> dict[str, Any]:
+def _shown(election: Election) -> Cells:
     return {
         "time": _facts(election)["time"],
         "term": election.term,

@@ -9,7 +9,7 @@ import tempfile
 from collections.abc import Iterator
 from dataclasses import asdict
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, TypedDict
 
 import click
 
@@ -143,24 +143,40 @@ def snapshot(config: Config, node: int | None, check: bool) -> None:
         raise ExitWith(EXIT_PROBLEM if is_reached else EXIT_UNREACHABLE, "; ".join(problems))
 
 
-async def _take_snapshots(config: Config, nodes: list[int], check: bool) -> list[dict[str, Any]]:
+class _SnapshotRow(TypedDict, total=False):
+    """The result for one node: its `problem`, or else all keys of its SnapshotFacts."""
+
+    node: int
+    problem: str
+    is_reached: bool
+    checked_index: int
+    snapshot_index: int
+    snapshot_bytes: int | None
+    snapshot_seconds: float | None
+    snapshot_problem: str | None
+    snapshot_unloadable: bool
+    snapshot_running: bool
+
+
+async def _take_snapshots(config: Config, nodes: list[int], check: bool) -> list[_SnapshotRow]:
     """Take snapshots one node at a time. A failure is reported under "problem", and stops the
     remaining nodes only if they could fail in the same way."""
-    found: list[dict[str, Any]] = []
+    found: list[_SnapshotRow] = []
     cluster = Nodes(config)
     addresses, tls = cluster.addresses, cluster.tls
     for place, node in enumerate(nodes):
         try:
-            facts: dict[str, Any] = {}
+            facts: _SnapshotRow = {}
             if check:
                 facts["checked_index"] = await admin.check_replay(addresses[node], node, tls=tls)
-            facts |= await admin.take_snapshot(addresses[node], node, tls=tls)
+            taken = await admin.take_snapshot(addresses[node], node, tls=tls)
+            facts = {**facts, **taken}
         except admin.CommonCause as error:
             found.append({"node": node, "problem": str(error)})
             text = (
                 f"skipped because of node {node}; after the repair run: exchange cluster snapshot"
             )
-            return found + [{"node": other, "problem": text} for other in nodes[place + 1 :]]
+            return found + [_SnapshotRow(node=other, problem=text) for other in nodes[place + 1 :]]
         except (ValueError, admin.Unreachable) as error:
             facts = {"problem": str(error), "is_reached": isinstance(error, ValueError)}
         found.append({"node": node, **facts})

@@ -16,6 +16,7 @@ from replicated_exchange.cluster.members.membership import (
     NOT_LEADING,
     Member,
     Membership,
+    NodesAnswer,
     membership_of,
 )
 from replicated_exchange.cluster.network.directory import FILE_NAME, Learned, keep_learned
@@ -308,12 +309,12 @@ async def _record(addresses: admin.Addresses, *, tls: admin.Tls) -> int:
 
 async def _wait(
     addresses: admin.Addresses,
-    facts: dict[str, Any],
+    facts: NodesAnswer,
     awaited: Sequence[int],
     wait_s: float,
     *,
     tls: admin.Tls,
-) -> dict[str, Any]:
+) -> NodesAnswer:
     """Return the facts at the end of the change, or after `wait_s`. Under rules 5 an observer is
     replaced at once, so the nodes `awaited` must work, too."""
     begun_s = said_s = system.monotonic()
@@ -332,11 +333,11 @@ async def _wait(
     return facts
 
 
-def _late(facts: dict[str, Any], awaited: Sequence[int]) -> str:
+def _late(facts: NodesAnswer, awaited: Sequence[int]) -> str:
     return "; ".join(f"node {node} {fault}" for node, fault in facts["faults"] if node in awaited)
 
 
-def _keep(config: Config, facts: dict[str, Any]) -> None:
+def _keep(config: Config, facts: NodesAnswer) -> None:
     membership = membership_of(facts["recorded"] or Membership())
     if membership.serial and (config.source is not None or config.data_dir.exists()):
         try:
@@ -345,7 +346,7 @@ def _keep(config: Config, facts: dict[str, Any]) -> None:
             say(f"{FILE_NAME} was not written, so a node cannot start here yet: {error}")
 
 
-def _report(facts: dict[str, Any]) -> None:
+def _report(facts: NodesAnswer) -> None:
     now, faults = membership_of(facts["membership"]), dict(facts["faults"])
     found = [
         {

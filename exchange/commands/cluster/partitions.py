@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Any, Final
+from typing import Final
 
 import click
 
@@ -37,6 +37,13 @@ from replicated_exchange.oms.queries import catalog
 _ROWS_SHOWN: Final = 100
 
 
+class _PartitionRow(TypedDict):
+    partition: int
+    instruments: Sequence[str]
+    new_symbols: str
+    tied_sessions: Sequence[str]
+
+
 def _check_partitioned(config: Config) -> None:
     if not config.partitions:
         raise Failed("this exchange has one partition: `exchange partitions add` adds another")
@@ -51,7 +58,7 @@ def list_partitions(config: Config) -> None:
     from replicated_exchange.gateway.all_partitions.comparison import listed_in
 
     tables = {each.number: each for each in config.partitions}
-    rows: list[dict[str, Any]] = [
+    rows: list[_PartitionRow] = [
         {
             "partition": number,
             "instruments": symbols,

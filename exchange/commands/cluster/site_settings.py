@@ -6,7 +6,7 @@ import asyncio
 import re
 from collections.abc import Mapping
 from contextlib import closing
-from typing import Any, Final, NamedTuple
+from typing import Final, NamedTuple
 
 import click
 
@@ -292,12 +292,18 @@ def _report(config: Config, seen: _Seen) -> None:
     wanted, is_logged = seen.values[-1], bool(seen.best.safety)
     files = {node: one.configured for node, one in seen.nodes.items() if one.configured}
     differ = {node: file for node, file in files.items() if file != wanted.plain}
-    facts: dict[str, Any] = safety.facts_of(wanted) | {"in_log": is_logged}
-    facts |= {"active_site": seen.best.active_site, "forced": wanted.is_forced}
-    facts["other_site_has_it"] = is_logged and len(seen.values) == 1
-    facts["files_that_differ"] = {str(node): safety.facts_of(one) for node, one in differ.items()}
-    waiting, reading = seen.best.waiting_site, seen.best.reading_site
-    facts |= {"waiting_site": waiting or None, "reading_site": reading or None}
+    waiting = seen.best.waiting_site
+    reading = seen.best.reading_site
+    facts = {
+        **safety.facts_of(wanted),
+        "in_log": is_logged,
+        "active_site": seen.best.active_site,
+        "forced": wanted.is_forced,
+        "other_site_has_it": is_logged and len(seen.values) == 1,
+        "files_that_differ": {str(node): safety.facts_of(one) for node, one in differ.items()},
+        "waiting_site": waiting or None,
+        "reading_site": reading or None,
+    }
     lines = [f"site {seen.best.active_site} is active; {wanted}"]
     if reading:
         lines.append(f"site {waiting} waits, and " * bool(waiting) + f"site {reading} only reads")

@@ -9,7 +9,7 @@ from collections.abc import Collection, Generator, Iterable, Mapping, Sequence
 from datetime import UTC
 from itertools import groupby
 from pathlib import Path
-from typing import Any, Final
+from typing import Final
 
 import click
 
@@ -402,7 +402,7 @@ def _require_complete_list(data: Path, losses: Sequence[Loss]) -> None:
 
 def _print_json(events: Iterable[LostEvent], certain: int) -> None:
     for each in events:
-        row: dict[str, Any] = each._asdict() | {"event": json_of(each.event)}
+        row = each._asdict() | {"event": json_of(each.event)}
         row["committed"] = each.event_seq <= certain
         streams.stdout().write(json.dumps(row, separators=(",", ":")) + "\n")
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from typing import Any, Final
+from typing import Final, TypedDict
 
 import click
 
@@ -27,13 +27,21 @@ from replicated_exchange.exchange.connections.http_client import build_of, leade
 from replicated_exchange.exchange.connections.nodes import Nodes
 from replicated_exchange.exchange.connections.pairs import absent_among
 from replicated_exchange.exchange.roll.steps import active_rules, statuses_of
-from replicated_exchange.exchange.terminal.output import Table, joined, report, warn
+from replicated_exchange.exchange.terminal.output import Cells, Table, joined, report, warn
 from replicated_exchange.oms.version import RULES_VERSION
 
 _FINISH_S: Final = 10.0
 _POLL_S: Final = 0.05
 
-Row = dict[str, Any]
+
+class Row(TypedDict):
+    """A process and its program. A value is None if the process has not reported it."""
+
+    process: str
+    role: str
+    version: str | None
+    oldest_rules: int | None
+    newest_rules: int | None
 
 
 @acting_verb(cli, "cluster upgrade", "exchange cluster upgrade --finish")
@@ -71,8 +79,13 @@ def upgrade(config: Config, finish: bool, yes: bool) -> None:
         confirm(yes, question, f"the exchange stays under rules {active}")
         for each in (each for each, rules, _ in surveys if rules != newest):
             active = system.run(_finish(each, newest))
-    facts = {"active_rules": active, "newest_rules": newest or None, "obstacles": obstacles}
-    facts |= {"finished": active != was, "processes": rows}
+    facts = {
+        "active_rules": active,
+        "newest_rules": newest or None,
+        "obstacles": obstacles,
+        "finished": active != was,
+        "processes": rows,
+    }
     verdict = _verdict(active, newest, obstacles)
     if not finish:
         report(facts, Table("programs", map(_shown, rows)), verdict)
@@ -86,8 +99,8 @@ def upgrade(config: Config, finish: bool, yes: bool) -> None:
 def _differing_sites(config: Config) -> list[str]:
     """Until the settings of the sites are in the log, each node follows its own file."""
     statuses = statuses_of(config)
-    status = statuses.get(leader_of(statuses) or 0, {})
-    if status.get("site_settings", {}).get("in_log", True):
+    status = statuses.get(leader_of(statuses) or 0)
+    if status is None or "site_settings" not in status or status["site_settings"]["in_log"]:
         return []
     return [each.partition(". ")[0] for each in status["files_that_differ"]]
 
@@ -121,18 +134,24 @@ def _survey(config: Config) -> tuple[int | None, list[Row]]:
     for process, build in zip(processes, system.run(builds()), strict=True):
         if process.name in absent:
             continue
-        row: Row = {"process": config.full_name(process.name), "role": ""}
-        row["version"] = build.get("version")
         rules = build.get("rules", "")
-        known = {"oldest_rules": None, "newest_rules": int(rules) if rules.isdecimal() else None}
+        row = Row(
+            process=config.full_name(process.name),
+            role="",
+            version=build.get("version"),
+            oldest_rules=None,
+            newest_rules=int(rules) if rules.isdecimal() else None,
+        )
         if process.kind is NODE:
-            status = statuses.get(process.number, {})
-            known = {"role": status.get("role", "down"), **{key: status.get(key) for key in known}}
-        rows.append(row | known)
+            status = statuses.get(process.number)
+            row["role"] = status["role"] if status else "down"
+            row["oldest_rules"] = status.get("oldest_rules") if status else None
+            row["newest_rules"] = status.get("newest_rules") if status else None
+        rows.append(row)
     return active_rules(statuses), rows
 
 
-def _shown(row: Row) -> Row:
+def _shown(row: Row) -> Cells:
     newest = row["newest_rules"]
     rules = rules_text(row["oldest_rules"] or newest, newest) if newest else "unknown"
     shown = {"process": row["process"], "role": row["role"]}

@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 import click
 
@@ -63,16 +62,16 @@ def list_waiting(config: Config, numbers: tuple[int, ...]) -> None:
     facts["waiting"] = [one for one in found if one is not None]
     zone = local_calendar(config).zone
     rows = [
-        one | {"time": time_text(one["time_ns"], zone), "change": one["command"]}
+        {**one, "time": time_text(one["time_ns"], zone), "change": one["command"]}
         for one in facts["waiting"]
     ]
     title = f"{rule_text(facts['approvals'])}; waiting"
     place = ["partition"] if config.partitions else []
     table = Table(title, rows, ["number", *place, "operator", "time", "change", "reason"])
-    report(facts, table, *(line for one in rows for line in _detail_lines(one)))
+    report(facts, table, *(line for one in facts["waiting"] for line in _detail_lines(one)))
 
 
-def _whole(config: Config, change: answers.Proposal) -> Any:
+def _whole(config: Config, change: answers.Proposal) -> answers.Proposal | None:
     """The change with all its details; None if it has ended meanwhile."""
     return (
         change
@@ -81,12 +80,12 @@ def _whole(config: Config, change: answers.Proposal) -> Any:
     )
 
 
-def _number_of(change: Mapping[str, Any]) -> int:
+def _number_of(change: answers.Proposal) -> int:
     return unique_number(change.get("partition", 0), change["number"])
 
 
-def _detail_lines(change: dict[str, Any]) -> list[str]:
-    lines = list(change["details"])
+def _detail_lines(change: answers.Proposal) -> list[str]:
+    lines = list(change["details"] or ())
     if change["keeps_closed"]:
         lines.append(f"{listed(change['keeps_closed'])} does not open while this change waits")
     return (

@@ -7,7 +7,7 @@ from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from itertools import starmap
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 import click
 
@@ -23,7 +23,7 @@ from replicated_exchange.exchange.commands.compliance.short_codes import opened_
 from replicated_exchange.exchange.commands.dates import today, trade_calendar
 from replicated_exchange.exchange.commands.nodes import ask
 from replicated_exchange.exchange.commands.options import Failed
-from replicated_exchange.exchange.commands.users.users import named_rows, user_rows
+from replicated_exchange.exchange.commands.users.users import UserRow, named_rows, user_rows
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.folders.erasure import Erasure, read_marks
 from replicated_exchange.exchange.folders.personal_data import PersonalData, PersonalDataError
@@ -130,7 +130,7 @@ class Search:
             self._kyc[account] = facts
         return self._kyc[account]
 
-    def _users(self, names: Sequence[str]) -> list[dict[str, Any]]:
+    def _users(self, names: Sequence[str]) -> list[UserRow]:
         found = named_rows(self._config, *names)
         for account in self.accounts:
             found += user_rows(self._config, account)

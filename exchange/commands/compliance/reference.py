@@ -97,7 +97,7 @@ def field_options(scope: str) -> Callable[[Function], Function]:
     return decorate
 
 
-def take_rows(scope: str, name: str, said: dict[str, Any]) -> list[Row]:
+def take_rows(scope: str, name: str, said: dict[str, str | None]) -> list[Row]:
     """Remove the values of `field_options` from `said`, and check them. Raises UsageError."""
     values = {field: said.pop(field) for field in FIELDS[scope]}
     rows = [(scope, name, field, value) for field, value in values.items() if value is not None]
@@ -161,7 +161,7 @@ def reference() -> None:
     """
 
 
-def _set(config: Config, scope: str, name: str, start: int, said: dict[str, Any]) -> None:
+def _set(config: Config, scope: str, name: str, start: int, said: dict[str, str | None]) -> None:
     date, rows = start, take_rows(scope, name, said)
     if not rows:
         raise click.UsageError(f"name a value, such as --{next(iter(FIELDS[scope]))}")

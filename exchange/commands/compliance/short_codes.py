@@ -273,12 +273,12 @@ def list_codes(config: Config, firm: str, code: str, history: bool, register: Pa
     with opened_register(config, register, writes=False) as codes:
         entries = list(codes.entries(firm, code))
     counting = {*{each.key[:4]: each for each in entries}.values()}
-    rows: list[dict[str, Any]] = [
+    chosen = [each for each in entries if history or (each in counting and each.kind != ERASED)]
+    rows = [
         each._asdict()
         | {"from_date": date_text(each.from_date), "is_replaced": each not in counting}
         | {"from_ns": each.from_ns or None, "recorded_ns": each.recorded_ns or None}
-        for each in entries
-        if history or (each in counting and each.kind != ERASED)
+        for each in chosen
     ]
     failing = (e for e in counting if e.kind == "national_id" and fails_check(e.identity))
     if names := sorted({f"{each.firm} {each.code}" for each in failing}):
@@ -286,12 +286,12 @@ def list_codes(config: Config, firm: str, code: str, history: bool, register: Pa
     zone = local_calendar(config).zone
     shown = [
         row
-        | {"from_time": time_text(row["from_ns"], zone) if row["from_ns"] else ""}
-        | {"recorded": time_text(row["recorded_ns"], zone) if row["recorded_ns"] else ""}
+        | {"from_time": time_text(each.from_ns, zone) if each.from_ns else ""}
+        | {"recorded": time_text(each.recorded_ns, zone) if each.recorded_ns else ""}
         | {"replaced": "yes" if row["is_replaced"] else ""}
-        for row in rows
+        for each, row in zip(chosen, rows, strict=True)
     ]
-    more = ["from_time"] * any(row["from_ns"] for row in rows) + ["recorded", "replaced"] * history
+    more = ["from_time"] * any(each.from_ns for each in chosen) + ["recorded", "replaced"] * history
     report(rows, Table("short codes", shown, [*Entry._fields[:5], *more]))
 
 

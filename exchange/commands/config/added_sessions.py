@@ -241,11 +241,11 @@ def _enter(config: Config, comp_id: str, *, is_new_account: bool) -> list[str]:
     """The steps of `exchange config apply` for one session, without other edits of the file."""
     _, accounts, definitions = reference_data(config.whole or config)
     account, held = config.sessions[comp_id], present_configuration(config)
-    wanted: dict[str, Any] = {
-        "accounts": [row for row in accounts if row.account == account and is_new_account],
-        "sessions": [r for r in definitions if r.session == comp_id and r not in held.sessions],
-    }
-    waiting = add_rows(config, [], **wanted)
+    new_accounts = [row for row in accounts if row.account == account and is_new_account]
+    new_sessions = [
+        row for row in definitions if row.session == comp_id and row not in held.sessions
+    ]
+    waiting = add_rows(config, [], new_accounts, new_sessions)
     for name, further in (
         ()
         if waiting or comp_id not in config.session_accounts
@@ -257,7 +257,7 @@ def _enter(config: Config, comp_id: str, *, is_new_account: bool) -> list[str]:
     if config.tls.roles:
         waiting += let_gateways_serve(config, only={comp_id, web_session(account)})
     end_if_waiting(waiting, "; then type this command again")
-    check_taken(config, wanted)
+    check_taken(config, {"accounts": new_accounts, "sessions": new_sessions})
     gateways = reload_gateways(config)
     check_reloaded(gateways)
     return elsewhere_lines(config, gateways, FIX, DROP_COPY)

@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Callable, Container, Iterator, Sequence
+from collections.abc import Callable, Container, Iterator, Mapping, Sequence
 from contextlib import closing
 from functools import partial
 from operator import attrgetter
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 import click
 
@@ -85,6 +85,7 @@ from replicated_exchange.oms.commands import (
     ChangeInstruments,
     Command,
     CommandKind,
+    FullAddReferenceData,
     GrantRole,
     SetAccessRules,
     SetApprovals,
@@ -94,6 +95,9 @@ from replicated_exchange.oms.commands import (
 )
 from replicated_exchange.oms.queries import catalog
 from replicated_exchange.oms.state.replicated_configuration import ReplicatedConfiguration
+
+if TYPE_CHECKING:
+    from replicated_exchange.oms import answers
 
 _TOGETHER: Final = 20
 """Instruments in one command: orders of others must not wait for 8,000 of them."""
@@ -155,7 +159,12 @@ def apply(config: Config, changes: bool, yes: bool) -> None:
     check_ties(config)
     removal = remove_clients(config, held, is_trusted=changes or config.data_dir.is_dir(), yes=yes)
     file = config.whole or config
-    wanted = dict(zip(("instruments", "accounts", "sessions"), reference_data(file), strict=True))
+    instruments, accounts, sessions = reference_data(file)
+    wanted: dict[str, answers.Rows] = {
+        "instruments": instruments,
+        "accounts": accounts,
+        "sessions": sessions,
+    }
     new = _missing(wanted, held)
     kyc_lines, waiting = _apply_kyc(config, held, is_trusted=changes)  # before new accounts
     waiting += add_rows(config, **new)
@@ -185,7 +194,7 @@ def apply(config: Config, changes: bool, yes: bool) -> None:
         for row in lists:
             give = SetSessionAccounts(CommandKind.SET_SESSION_ACCOUNTS, *row)
             waiting += proposals_in(act(config, give))
-    facts: dict[str, Any] = removal.facts | moves.facts
+    facts = {**removal.facts, **moves.facts}
     make_certificates(config)
     if config.tls.roles:
         waiting += let_gateways_serve(config)
@@ -341,7 +350,9 @@ def present_configuration(config: Config) -> ReplicatedConfiguration:
     return held
 
 
-def _missing(wanted: dict[str, Any], held: ReplicatedConfiguration) -> dict[str, list[Any]]:
+def _missing(
+    wanted: Mapping[str, answers.Rows], held: ReplicatedConfiguration
+) -> dict[str, list[Any]]:
     """Rows of the file by kind, whose names the exchange does not have."""
     known = {kind: {row[0] for row in getattr(held, kind)} for kind in wanted}
     return {kind: [row for row in wanted[kind] if row[0] not in known[kind]] for kind in wanted}
@@ -367,7 +378,13 @@ def add_rows(
         config,
         [*map(tuple, accounts)],
         _ACCOUNTS_TOGETHER,
-        lambda part: (*add((), part, ()), tuple(funds[row[0]] for row in part)),
+        lambda part: FullAddReferenceData(
+            CommandKind.ADD_REFERENCE_DATA,
+            instruments=(),
+            accounts=part,
+            sessions=(),
+            funds=tuple(funds[name] for name, *_ in part),
+        ),
     )
     without_locate = [(symbol, *terms) for symbol, _, *terms in instruments]
     waiting += act_in_parts(config, without_locate, _TOGETHER, lambda part: add(part, (), ()))
@@ -395,7 +412,7 @@ def let_gateways_serve(config: Config, only: Container[str] | None = None) -> li
     return waiting
 
 
-def check_taken(config: Config, wanted: dict[str, Any]) -> None:
+def check_taken(config: Config, wanted: Mapping[str, answers.Rows]) -> None:
     """Raise ExitWith unless the exchange has all names. The node that is asked may be behind."""
     deadline_s = system.monotonic() + admin.TIMEOUT_S
     while left := [

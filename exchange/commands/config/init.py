@@ -6,7 +6,6 @@ import json
 import shlex
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import Any
 
 import click
 
@@ -210,7 +209,7 @@ def check_config(config: Config, processes: tuple[str, ...]) -> None:
             unwise += warnings(each, own if processes else ())
         for node_id in each.node_ids:
             check_feed_session(each, node_id)
-    facts: dict[str, Any] = dict(config_rows(config, None if wants_json() else LONGEST_LIST))
+    facts = dict(config_rows(config, None if wants_json() else LONGEST_LIST))
     for process in chosen:
         for found in certificates_of(*names[process]):
             facts[f"{found.path.name} is valid until"] = f"{found.not_after:%Y-%m-%d}"

@@ -26,7 +26,7 @@ from replicated_exchange.exchange.commands.options import (
 from replicated_exchange.exchange.commands.records.events import event_reader
 from replicated_exchange.exchange.config.fair_access import rule_text
 from replicated_exchange.exchange.config.file import Config
-from replicated_exchange.exchange.terminal.output import Table, report
+from replicated_exchange.exchange.terminal.output import Cells, Table, report
 from replicated_exchange.oms import wire
 from replicated_exchange.oms.commands import CommandKind, SetAccessRules
 from replicated_exchange.oms.events import EventKind, HaltLocked, OrderReleased
@@ -129,7 +129,7 @@ def show_report(
     report(facts, *tables)
 
 
-def _shown(row: dict[str, Any]) -> dict[str, Any]:
+def _shown(row: Cells) -> Cells:
     def text(name: str, value: Any) -> Any:
         if value is None:
             return ""

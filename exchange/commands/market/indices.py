@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from decimal import Decimal
 from pathlib import Path
-from typing import Any, Final
+from typing import Final
 
 import click
 
@@ -26,7 +26,7 @@ from replicated_exchange.exchange.commands.parameters import (
 from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.input_files.index_members import Row, row_of_word, rows_of_file
-from replicated_exchange.exchange.terminal.output import Table, counted, report
+from replicated_exchange.exchange.terminal.output import Cells, Table, counted, report
 from replicated_exchange.oms import wire
 from replicated_exchange.oms.commands import (
     AddIndex,
@@ -198,13 +198,13 @@ def _composition(config: Config, name: str) -> tuple[IndexFacts, list[MemberFact
     raise Failed(f"there is no index {name[:40]!r}: `exchange market indices show` lists all")
 
 
-def _as_json(facts: IndexFacts) -> dict[str, Any]:
+def _as_json(facts: IndexFacts) -> dict[str, object]:
     whole = facts._asdict() | {"weighting": Weighting(facts.weighting).name.lower()}
     del whole["silent"]
     return whole | ({"stale": True, "silent_partitions": facts.silent} if facts.silent else {})
 
 
-def _shown(facts: IndexFacts) -> dict[str, Any]:
+def _shown(facts: IndexFacts) -> Cells:
     percent = Decimal(100 * (facts.level - facts.previous_close)) / facts.previous_close
     return {
         "index": facts.name,

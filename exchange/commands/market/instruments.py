@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final, TypedDict
 
 import click
 
@@ -64,6 +64,9 @@ from replicated_exchange.oms.price import format_price
 from replicated_exchange.oms.queries import catalog
 from replicated_exchange.oms.state.reference_data import HIGHEST_STOCK_LOCATE
 
+if TYPE_CHECKING:
+    from replicated_exchange.oms import answers
+
 _TOGETHER: Final = 100
 """Rows in one command: orders of others must not wait for 8,000 instruments."""
 _TERMS: Final = ("sector", "margin_bps", "average_volume", "hard_to_borrow")
@@ -71,6 +74,19 @@ _TERMS: Final = ("sector", "margin_bps", "average_volume", "hard_to_borrow")
 _MIDPOINT_BOOK: Final = "midpoint_book"
 _RATES: Final = ("initial_bps", "short_bps")
 """The same of SetMarginRates."""
+
+
+class Terms(TypedDict, total=False):
+    """The values of an instrument that can change while it trades. An absent one stays as it is."""
+
+    sector: str
+    margin_bps: int
+    average_volume: int
+    hard_to_borrow: bool
+    initial_bps: int
+    short_bps: int
+    restricted: bool
+    midpoint_book: bool
 
 
 @cli.group(epilog="Example: exchange instruments list")
@@ -86,9 +102,8 @@ def instruments() -> None:
 def list_instruments(config: Config) -> None:
     """Show the name and the rules of each instrument."""
     names = names_in(config) | names_of_nodes(config)
-    rows = list(_by_symbol(config).values())
-    for row in rows:
-        row["name"] = names.get(row["symbol"], "")
+    found = _by_symbol(config).values()
+    rows = [{**each, "name": names.get(each["symbol"], "")} for each in found]
     shown = (
         "symbol",
         *(["name"] if any(names.values()) else []),
@@ -99,13 +114,16 @@ def list_instruments(config: Config) -> None:
         "status",
     )
     columns = [name for name in shown if rows and name in rows[0]]
-    table = [row | {"tick_size": format_price(row["tick_size"])} for row in rows]
+    table = [
+        row | {"tick_size": format_price(each["tick_size"])}
+        for each, row in zip(found, rows, strict=True)
+    ]
     report(rows, Table("instruments", table, columns))
 
 
-def _by_symbol(config: Config) -> dict[str, dict[str, Any]]:
+def _by_symbol(config: Config) -> dict[str, answers.Instrument]:
     rows = ask_all(config, catalog.INSTRUMENTS)["instruments"]
-    return {row["symbol"]: {**row, _MIDPOINT_BOOK: _MIDPOINT_BOOK in row} for row in rows}
+    return {row["symbol"]: {**row, "midpoint_book": "midpoint_book" in row} for row in rows}
 
 
 def _with_values(function: Function) -> Function:
@@ -135,14 +153,20 @@ def _with_values(function: Function) -> Function:
     return function
 
 
-def _given(said: dict[str, Any]) -> tuple[dict[str, Any], dict[str, Any]]:
+def _terms_in(checked: Any) -> Terms:
+    """The values of options or of a file's line, once SecurityRow has checked them."""
+    terms: Terms = checked
+    return terms
+
+
+def _given(said: dict[str, Any]) -> tuple[dict[str, Any], Terms]:
     """(rules, terms) that the options name. Raises BadParameter, ConfigError."""
     given = {name: value for name, value in said.items() if value is not None}
     if "tick_size" in given:
         given["tick_size"] = price_of(given["tick_size"])
     rules: dict[str, Any] = {name: given.pop(name) for name in INSTRUMENT_RULES if name in given}
     read_table("instruments", SecurityRow, {k: v for k, v in given.items() if k != _MIDPOINT_BOOK})
-    return rules, given
+    return rules, _terms_in(given)
 
 
 @acting_verb(instruments, "add", "exchange instruments add NEWCO --reference-price 25.00")
@@ -236,7 +260,7 @@ def change(config: Config, symbol: str, yes: bool, **said: Any) -> None:
         report(now, f"{symbol} is changed{hint}")
 
 
-def _check_terms(config: Config, wanted: dict[str, dict[str, Any]], *, yes: bool) -> None:
+def _check_terms(config: Config, wanted: dict[str, Terms], *, yes: bool) -> None:
     """Raise ExitWith for terms that mean nothing to an exchange that does not count, or that cannot
     take effect. Ask about a margin rate that is probably mistyped."""
     if restricted := _restrictions(wanted):
@@ -247,20 +271,26 @@ def _check_terms(config: Config, wanted: dict[str, dict[str, Any]], *, yes: bool
 
 
 def _set_terms(
-    config: Config, known: dict[str, dict[str, Any]], wanted: dict[str, dict[str, Any]]
+    config: Config, known: dict[str, answers.Instrument], wanted: dict[str, Terms]
 ) -> list[int]:
     """Give instruments the terms that are named, by symbol; they keep all others. Return the
     numbers of the changes that wait for a second operator. Raises ExitWith."""
     rows = [
-        (symbol, *map(terms.get, _TERMS))
+        (
+            symbol,
+            terms.get("sector"),
+            terms.get("margin_bps"),
+            terms.get("average_volume"),
+            terms.get("hard_to_borrow"),
+        )
         for symbol, terms in wanted.items()
-        if any(terms[name] != known[symbol][name] for name in _TERMS if name in terms)
+        if _differ(terms, known.get(symbol, {}), _TERMS)
     ]
     command = partial(commands.SetSecurities, CommandKind.SET_SECURITIES)
     rates = [
-        (symbol, *map(terms.get, _RATES))
+        (symbol, terms.get("initial_bps"), terms.get("short_bps"))
         for symbol, terms in wanted.items()
-        if any(terms[name] != known.get(symbol, {}).get(name) for name in _RATES if name in terms)
+        if _differ(terms, known.get(symbol, {}), _RATES)
     ]
     set_rates = partial(commands.SetMarginRates, CommandKind.SET_MARGIN_RATES)
     waiting: list[int] = []
@@ -280,15 +310,17 @@ def _set_terms(
     return waiting
 
 
-def _restrictions(wanted: dict[str, dict[str, Any]]) -> dict[str, bool]:
+def _differ(terms: Terms, present: Mapping[str, object], names: Sequence[str]) -> bool:
+    return any(terms.get(name) != present.get(name) for name in names if name in terms)
+
+
+def _restrictions(wanted: dict[str, Terms]) -> dict[str, bool]:
     return {name: each["restricted"] for name, each in wanted.items() if "restricted" in each}
 
 
-def read_securities(
-    file: Path, columns: Sequence[str] = ()
-) -> dict[str, tuple[str, dict[str, Any]]]:
+def read_securities(file: Path, columns: Sequence[str] = ()) -> dict[str, tuple[str, Terms]]:
     """(place, the terms that its line names) by symbol. Raises ConfigError."""
-    found: dict[str, tuple[str, dict[str, Any]]] = {}
+    found: dict[str, tuple[str, Terms]] = {}
     for place, table in read_csv_members(file, SecurityRow, "symbol", columns, warn):
         row = read_table(place, SecurityRow, table)
         if not row.symbol:
@@ -296,7 +328,10 @@ def read_securities(
         if row.symbol in found:
             problem = f"{row.symbol!r} appears twice, first in {found[row.symbol][0]}"
             raise ConfigError(f"{place}.symbol", problem, "one line for each instrument")
-        found[row.symbol] = place, {name: getattr(row, name) for name in table if name != "symbol"}
+        found[row.symbol] = (
+            place,
+            _terms_in({name: getattr(row, name) for name in table if name != "symbol"}),
+        )
     return found
 
 

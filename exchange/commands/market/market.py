@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from datetime import datetime
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, TypedDict
 
 import click
 
@@ -37,6 +37,7 @@ from replicated_exchange.exchange.commands.parameters import selection_argument
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.config.protection import protection_command
 from replicated_exchange.exchange.terminal.output import (
+    Cells,
     Table,
     counted,
     first_lines,
@@ -252,7 +253,7 @@ def _reopening_calls(events: list[Event]) -> set[str]:
     return {each.symbol for each in _actions(events) if (each.trading_state, each.reason) == call}
 
 
-def _by_symbol(facts: answers.Market) -> dict[str, Any]:
+def _by_symbol(facts: answers.Market) -> dict[str, answers.InstrumentStatus]:
     """The instruments of the exchange, which need not be those of the file."""
     return {one["symbol"]: one for one in facts["instruments"]}
 
@@ -462,8 +463,8 @@ def status(config: Config, symbols: tuple[str, ...]) -> None:
     known = _by_symbol(facts)
     for symbol in symbols:
         check_symbol(symbol, list(known))
-    instruments = [_described(known[symbol]) for symbol in dict.fromkeys(symbols or known)]
-    coming = None
+    instruments = [known[symbol] for symbol in dict.fromkeys(symbols or known)]
+    coming: _NextPhase | None = None
     if facts["next_phase"]:
         time_ns, phase = facts["next_phase"]
         scheduled_ns, awaits_gateways = facts.get("postponed") or (time_ns, False)
@@ -474,32 +475,65 @@ def status(config: Config, symbols: tuple[str, ...]) -> None:
             "awaits_gateways": awaits_gateways,
         }
     date = str(facts["date"])
-    described = {
+    described: _MarketFacts = {
         "trading_day": f"{date[:4]}-{date[4:6]}-{date[6:]}" if facts["date"] else None,
         "trade_date": date_text(facts["trade_date"]) if facts.get("trade_date") else None,
         "time_zone": facts.get("time_zone") or None,
         "phase": facts["phase"] and facts["phase"].lower(),
         "is_over": facts["is_over"],
         "next_phase": coming,
-        "instruments": instruments,
+        "instruments": [*map(_described, instruments)],
     }
     report(described, Table(_title(described), map(_row, instruments)))
 
 
-def _described(one: dict[str, Any]) -> dict[str, Any]:
-    return _with_prices(one, "last_price") | {
+class _NextPhase(TypedDict):
+    phase: str
+    begins: str
+    scheduled: str
+    awaits_gateways: bool
+
+
+class _MarketFacts(TypedDict):
+    """The JSON of `exchange market status`."""
+
+    trading_day: str | None
+    trade_date: str | None
+    time_zone: str | None
+    phase: str | None
+    is_over: bool
+    next_phase: _NextPhase | None
+    instruments: list[Mapping[str, object]]
+
+
+def _described(one: answers.InstrumentStatus) -> Mapping[str, object]:
+    """The facts of an instrument, with its prices as text."""
+    day, auction = one["day"], one["auction"]
+    return {
+        **one,
+        "last_price": _price_text(one["last_price"]),
         "trading_state": one["trading_state"].lower(),
-        "day": _with_prices(one["day"], "open", "high", "low", "average"),
-        "auction": one["auction"] and _with_prices(one["auction"], "price", "reference_price"),
+        "day": {
+            **day,
+            "open": _price_text(day["open"]),
+            "high": _price_text(day["high"]),
+            "low": _price_text(day["low"]),
+            "average": _price_text(day["average"]),
+        },
+        "auction": auction
+        and {
+            **auction,
+            "price": _price_text(auction["price"]),
+            "reference_price": _price_text(auction["reference_price"]),
+        },
     }
 
 
-def _with_prices(facts: dict[str, Any], *names: str) -> dict[str, Any]:
-    """The facts with these prices as text; None for missing ones."""
-    return facts | {name: format_price(facts[name]) if facts[name] else None for name in names}
+def _price_text(price: int) -> str | None:
+    return format_price(price) if price else None
 
 
-def _title(facts: dict[str, Any]) -> str:
+def _title(facts: _MarketFacts) -> str:
     day, phase, coming = facts["trading_day"], facts["phase"], facts["next_phase"]
     if day is None:
         title = "no schedule: operators open and close the market"
@@ -517,16 +551,19 @@ def _title(facts: dict[str, Any]) -> str:
     return title
 
 
-def _row(one: dict[str, Any]) -> dict[str, Any]:
-    auction = one["auction"] or {}
+def _row(one: answers.InstrumentStatus) -> Cells:
+    day, auction = one["day"], one["auction"]
     return {
         "symbol": one["symbol"],
-        "state": _words(one["trading_state"]),
+        "state": _words(one["trading_state"].lower()),
         "reason": one["reason"],
         "": "ended" if one.get("has_ended") else "held" if one["is_held"] else "",
-        "last": one["last_price"],
-        **{name: one["day"][name] for name in ("high", "low", "average", "volume")},
-        "auction price": auction.get("price"),
-        "paired": auction.get("paired_qty"),
-        "imbalance": auction.get("imbalance_qty"),
+        "last": _price_text(one["last_price"]),
+        "high": _price_text(day["high"]),
+        "low": _price_text(day["low"]),
+        "average": _price_text(day["average"]),
+        "volume": day["volume"],
+        "auction price": _price_text(auction["price"]) if auction else None,
+        "paired": auction["paired_qty"] if auction else None,
+        "imbalance": auction["imbalance_qty"] if auction else None,
     }

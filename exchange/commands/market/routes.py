@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 import click
 
@@ -12,7 +11,7 @@ from replicated_exchange.exchange.commands.options import acting_verb, cli, conf
 from replicated_exchange.exchange.commands.parameters import plain_price
 from replicated_exchange.exchange.commands.payments import ask_about
 from replicated_exchange.exchange.config.file import Config
-from replicated_exchange.exchange.terminal.output import Table, report
+from replicated_exchange.exchange.terminal.output import Cells, Table, report
 from replicated_exchange.matching.types import Side
 from replicated_exchange.oms.commands import CommandKind, CorrectFill, ResolveChild
 from replicated_exchange.oms.events.routing import OF_THE_ROUTER
@@ -63,7 +62,7 @@ def show(config: Config, symbol: str) -> None:
     )
 
 
-def _venue_row(venue: answers.Venue) -> dict[str, Any]:
+def _venue_row(venue: answers.Venue) -> Cells:
     return {
         "venue": venue["venue"],
         "state": "up" if venue["is_usable"] else "not used" if venue["alive_ns"] else "down",
@@ -72,15 +71,19 @@ def _venue_row(venue: answers.Venue) -> dict[str, Any]:
     }
 
 
-def _price_row(venue: answers.Venue, quote: Mapping[str, Any]) -> dict[str, Any]:
-    sides = {
-        side: f"{quote[f'{side}_qty']:,} at {format_price(quote[side])}" if quote[side] else ""
-        for side in ("bid", "ask")
+def _price_row(venue: answers.Venue, quote: answers.VenueQuote) -> Cells:
+    def side(quantity: int, price: int) -> str:
+        return f"{quantity:,} at {format_price(price)}" if price else ""
+
+    return {
+        "venue": venue["venue"],
+        "symbol": quote["symbol"],
+        "bid": side(quote["bid_qty"], quote["bid"]),
+        "ask": side(quote["ask_qty"], quote["ask"]),
     }
-    return {"venue": venue["venue"], "symbol": quote["symbol"], **sides}
 
 
-def _child_row(child: answers.Child) -> dict[str, Any]:
+def _child_row(child: answers.Child) -> Cells:
     side = Side(child["side"]).name.lower()
     states = ("overdue" * child["is_overdue"], "recalled" * child["is_recalled"], child["problem"])
     return {
@@ -142,7 +145,7 @@ def fills(config: Config, child: int | None) -> None:
     report({"fills": rows}, f"fills at other venues: {len(rows):,}", *tables)
 
 
-def _fill_row(fill: answers.VenueFill) -> dict[str, Any]:
+def _fill_row(fill: answers.VenueFill) -> Cells:
     side = Side(fill["side"]).name.lower()
     terms = f"{side} {fill['quantity']} {fill['symbol']} at {format_price(fill['price'])}"
     return {

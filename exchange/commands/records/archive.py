@@ -4,12 +4,12 @@ ARCHIVE`."""
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import asdict
 from datetime import tzinfo
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, TypedDict
 
 import click
 
@@ -28,6 +28,7 @@ from replicated_exchange.exchange.commands.options import (
 from replicated_exchange.exchange.commands.partition_turns import in_each_partition
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.terminal.output import (
+    Cells,
     Table,
     counted,
     first_lines,
@@ -138,7 +139,37 @@ def _is_of(date: str, first: int | None, last: int | None) -> bool:
     return (not first or date >= date_text(first)) and (not last or date <= date_text(last))
 
 
-def _part_facts(part: Manifest, last_counting: int) -> dict[str, Any]:
+# "from" is a keyword, so it cannot be declared in a class.
+_Period = TypedDict("_Period", {"from": str, "to": str})
+
+
+class _Extent(_Period):
+    """The keys that a segment and a day have in the JSON of `exchange archive list`."""
+
+    first_event: int
+    last_event: int
+    events: int
+    lost_events: int
+    missing_events: int
+    messages: int
+    size: int
+    can_be_replayed: bool
+    is_encrypted: bool
+    kept_until: str
+
+
+class _PartFacts(_Extent):
+    number: int
+    files: Mapping[str, Mapping[str, object]]
+
+
+class _DayFacts(_Extent):
+    day: str
+    is_complete: bool
+    parts: list[_PartFacts]
+
+
+def _part_facts(part: Manifest, last_counting: int) -> _PartFacts:
     return {
         "number": part.number,
         "first_event": part.first_event,
@@ -157,21 +188,29 @@ def _part_facts(part: Manifest, last_counting: int) -> dict[str, Any]:
     }
 
 
-def _day_facts(day: Day, ends: dict[int, int]) -> dict[str, Any]:
+def _day_facts(day: Day, ends: dict[int, int]) -> _DayFacts:
     parts = [_part_facts(part, ends[part.number]) for part in day.segments]
-    summed = ("events", "lost_events", "missing_events", "messages", "size")
+    first, last = parts[0], parts[-1]
     return {
         "day": day.date,
         "is_complete": day.is_complete,
-        **{name: parts[0][name] for name in ("first_event", "from", "kept_until")},
-        **{name: parts[-1][name] for name in ("last_event", "to")},
-        **{name: sum(part[name] for part in parts) for name in summed},
-        **{name: all(part[name] for part in parts) for name in ("can_be_replayed", "is_encrypted")},
+        "first_event": first["first_event"],
+        "from": first["from"],
+        "kept_until": first["kept_until"],
+        "last_event": last["last_event"],
+        "to": last["to"],
+        "events": sum(part["events"] for part in parts),
+        "lost_events": sum(part["lost_events"] for part in parts),
+        "missing_events": sum(part["missing_events"] for part in parts),
+        "messages": sum(part["messages"] for part in parts),
+        "size": sum(part["size"] for part in parts),
+        "can_be_replayed": all(part["can_be_replayed"] for part in parts),
+        "is_encrypted": all(part["is_encrypted"] for part in parts),
         "parts": parts,
     }
 
 
-def _row(title: str, name: object, facts: dict[str, Any]) -> dict[str, Any]:
+def _row(title: str, name: object, facts: _PartFacts | _DayFacts) -> Cells:
     remarks = {
         "open": not facts.get("is_complete", True),
         "encrypted": facts["is_encrypted"],
@@ -181,7 +220,7 @@ def _row(title: str, name: object, facts: dict[str, Any]) -> dict[str, Any]:
     }
     return {
         title: name,
-        **({"parts": len(facts["parts"])} if "parts" in facts else {}),
+        **({"parts": len(parts)} if isinstance(parts := facts.get("parts"), list) else {}),
         "time": f"{facts['from'][11:19]} to {facts['to'][11:19]}",
         "events": f"{facts['first_event']} to {facts['last_event']}",
         "bytes": f"{facts['size']:,}",

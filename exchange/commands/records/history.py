@@ -14,7 +14,7 @@ from dataclasses import replace
 from ipaddress import IPv4Address
 from itertools import chain
 from pathlib import Path
-from typing import Any, Final, TypeVar
+from typing import Any, Final, TypedDict, TypeVar
 
 import click
 
@@ -302,6 +302,15 @@ def _file_of(config: Config, source: str, folder: Path) -> Path:
     return Path(source)
 
 
+class _ReplayFacts(TypedDict):
+    session: str
+    messages: int
+    last_time: str
+    rerequests: int
+    behind_s_max: float | None
+    is_complete: bool
+
+
 async def _replay(
     config: Config,
     lines: LineSettings,
@@ -310,7 +319,7 @@ async def _replay(
     messages: Iterator[bytes],
     speed: float,
     wait_s: int,
-) -> dict[str, Any]:
+) -> _ReplayFacts:
     """Run until the end, SIGINT or SIGTERM."""
     sender = replays.Replay(lines, rerequest, config.marketdata, folder / "sent")
     progress, has_ended = sender.progress, False

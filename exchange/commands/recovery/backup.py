@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final, NotRequired, TypedDict
 
 import click
 
@@ -188,7 +188,7 @@ def reset(config: Config, for_restore: bool, yes: bool) -> None:
             f"{joined(running)}: still running. Stop every process first, on one machine with "
             "`exchange down`"
         )
-    facts: dict[int, dict[str, Any]] = {e.partition: {"moved": [], "to": None} for e in chosen}
+    facts = {each.partition: _ResetFacts(moved=[], to=None) for each in chosen}
     work, what, lines = [], [], list[str]()
     for each in chosen:
         paths = to_be_reset(each.data_dir, for_restore=for_restore)
@@ -217,6 +217,15 @@ def reset(config: Config, for_restore: bool, yes: bool) -> None:
         }
         lines += map(each.labelled, said)
     report(facts_of_each(config, facts), *lines)
+
+
+class _ResetFacts(TypedDict):
+    """The JSON of `exchange reset` for one partition."""
+
+    moved: list[str]
+    to: str | None
+    history: NotRequired[str]
+    archive: NotRequired[str | None]
 
 
 def _reset(

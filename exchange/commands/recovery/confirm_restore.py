@@ -53,6 +53,7 @@ from replicated_exchange.oms.queries import catalog
 if TYPE_CHECKING:
     from replicated_exchange.exchange.lost_events.copies import Places
     from replicated_exchange.exchange.lost_events.items import Item
+    from replicated_exchange.exchange.lost_events.listing import UndoneFacts
 
 _ALL: Final = "all"
 _LOOK_EVERY_S: Final = 0.2
@@ -256,7 +257,7 @@ def _ask(turns: Sequence[_Turn], left_out: set[int], *, yes: bool) -> None:
     confirm(yes, f"Is this the real exchange, and {what}?", "nothing was confirmed")
 
 
-def _facts(config: Config, turns: Sequence[_Turn]) -> Mapping[str, Any]:
+def _facts(config: Config, turns: Sequence[_Turn]) -> Mapping[str, object]:
     return facts_of_each(config, {each.config.partition: each.facts() for each in turns})
 
 
@@ -382,8 +383,8 @@ class _Turn:
             [*repeated, "confirmed", *[f"continuing: {continuing}"] * bool(continuing)]
         )
 
-    def facts(self) -> dict[str, Any]:
-        none: dict[str, Any] = {"lost": [], "copies": [], "unknown_after": []}
+    def facts(self) -> Mapping[str, object]:
+        none: UndoneFacts = {"lost": [], "copies": [], "unknown_after": []}
         return {
             **(self.rebooking.undone.facts() if self.rebooking else none),
             **{"repeated": self._repeated, "confirmed": self._confirmed},

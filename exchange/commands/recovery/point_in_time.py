@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterator
+from collections.abc import Callable, Collection, Iterator, Mapping
 from contextlib import ExitStack, contextmanager
 from datetime import datetime, tzinfo
 from pathlib import Path
@@ -48,7 +48,7 @@ class Source(NamedTuple):
     lost: str
     before: list[str]
     after: list[str]
-    facts: dict[str, Any]
+    facts: Mapping[str, object]
 
 
 _OPTIONS: Final = (

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from contextlib import ExitStack, suppress
 from datetime import datetime
 from pathlib import Path
-from typing import Any, Final, NamedTuple, NoReturn
+from typing import Final, NamedTuple, NoReturn
 
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.server.small_files import PRIVATE, write_file
@@ -286,7 +286,7 @@ class _Restore:
         if obstacle:
             load_state(*self._source[:2])
         self.needs_force = False
-        self._facts: dict[str, Any] = {}
+        self._facts: dict[str, object] = {}
 
     def _folders(self, notes: list[str], *, after_reset: bool) -> list[str]:
         if not self._request.has_gateways:
@@ -316,7 +316,7 @@ class _Restore:
             return lines
         kept_ns = int(datetime.fromisoformat(manifest.event_time).timestamp()) * 10**9
         undone = undone_after(config, manifest.exchange_id, manifest.event_seq, kept_ns)
-        self._facts |= undone.facts()
+        self._facts.update(undone.facts())
         lines += undone.lines(config.trading_day.time_zone)
         later = lost_by_restore(
             config,
@@ -352,7 +352,7 @@ class _Restore:
             state = "The exchange was stopped, but nothing was moved: `exchange up` starts it"
             raise BackupError(f"{error}. {state}") from error
 
-    def carry_out(self, replaces: bool) -> tuple[dict[str, Any], list[str]]:
+    def carry_out(self, replaces: bool) -> tuple[dict[str, object], list[str]]:
         """Create the folders, and return the facts and the lines of the result."""
         config, identity, source, names = self.config, self.identity, self._source, self._names()
         aside = replacing.set_data_aside(config, names) if replaces else None
@@ -361,7 +361,7 @@ class _Restore:
         term = restore(config, *source[:2], identity, self._nodes, self._gateways)
         made = {"made": names, "term": term, "exchange_id": identity.cluster_id, "aside": aside}
         done = config.labelled(f"created {joined(names)}, as of event {source.manifest.event_seq}")
-        facts = source.manifest.facts() | made | source.facts | self._facts
+        facts = {**source.manifest.facts(), **made, **source.facts, **self._facts}
         return facts, [done, *source.after, *_steps_of_sites(config)]
 
 

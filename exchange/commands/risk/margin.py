@@ -4,7 +4,7 @@ and the accounts that break them."""
 from __future__ import annotations
 
 from functools import partial
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 import click
 
@@ -46,6 +46,9 @@ from replicated_exchange.oms.handlers.accounts import NOT_COUNTED, no_such
 from replicated_exchange.oms.price import format_cents, format_due
 from replicated_exchange.oms.queries import catalog
 
+if TYPE_CHECKING:
+    from replicated_exchange.oms import answers
+
 _RATE: Final = BasisPoints(0, HIGHEST_RATE_BPS)
 _US_RATES: Final = "initial_bps", "short_bps", "short_minimum", "low_price_minimum", "min_equity"
 """The fields of MarginRules that --us sets. The rules of liquidation stay as they are."""
@@ -83,7 +86,7 @@ def margin(config: Config, us: bool, liquidate: str | None, yes: bool, **said: A
     applies. For the rates of one instrument see `exchange instruments change`, and for those of one
     account `exchange accounts margin`.
     """
-    changes: dict[str, Any] = {name: getattr(US_RULES, name) for name in _US_RATES if us}
+    changes: dict[str, int] = {name: getattr(US_RULES, name) for name in _US_RATES if us}
     changes |= {name: _units(name, value) for name, value in said.items() if value is not None}
     if liquidate is not None:
         changes["liquidates"] = int(liquidate == "yes")
@@ -93,17 +96,18 @@ def margin(config: Config, us: bool, liquidate: str | None, yes: bool, **said: A
         with reporting_calls(config) as waiting:
             waiting.extend(proposals_in(act(config, command)))
         end_if_waiting(waiting)
-    facts: dict[str, Any] = dict(ask(config, catalog.MARGIN_RULES))
-    if not facts.pop("is_counted"):
+    rules = ask(config, catalog.MARGIN_RULES)
+    if not rules["is_counted"]:
         raise Failed(NOT_COUNTED)
-    facts["liquidate"] = bool(facts.pop("liquidates"))
+    facts = {key: value for key, value in rules.items() if key not in ("is_counted", "liquidates")}
+    facts["liquidate"] = bool(rules["liquidates"])
     shown = {name: _cell(name, value) for name, value in facts.items()}
     shown["liquidate"] = "yes" if facts["liquidate"] else "no"
     report(facts, Table.of_values("margin rules", shown))
 
 
-def _cell(name: str, value: int) -> str | int:
-    return rule_text(name, value) if name in AMOUNTS else value
+def _cell(name: str, value: object) -> object:
+    return rule_text(name, value) if name in AMOUNTS and isinstance(value, int) else value
 
 
 def _units(name: str, said: Any) -> Any:
@@ -164,9 +168,9 @@ def account_margin(
     if "own_rates" not in found:
         report({"account": account}, f"{account} is a {found['type']} account, which has no margin")
         return
-    rates: dict[str, Any] = dict(found)
+    rates = dict(found)
     rows = [
-        {"name": name, "value": _cell(name, rates[name]), "of": _source_of(name, rates)}
+        {"name": name, "value": _cell(name, rates[name]), "of": _source_of(name, found)}
         for name in OwnMargin._fields
     ]
     facts = {
@@ -180,7 +184,7 @@ def account_margin(
         )
 
 
-def _source_of(name: str, found: dict[str, Any]) -> str:
+def _source_of(name: str, found: answers.Account) -> str:
     setter = "account" if name in found["own_rates"] else "exchange"
     if (lower := found["raised_from"].get(name)) is None:
         return setter

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from typing import Any
-
 import click
 
 from replicated_exchange.exchange.commands.amounts import amount_of, price_of
@@ -46,8 +44,8 @@ def marks(
         act_or_fail(config, SetMarkRules(CommandKind.SET_MARK_RULES, value))
     if (quote_s, credit_step_bps) != (None, None):
         act_or_fail(config, SetPriceRules(CommandKind.SET_PRICE_RULES, quote_s, credit_step_bps))
-    facts: dict[str, Any] = dict(ask(config, catalog.MARKS))
-    if not facts.pop("is_counted"):
+    facts = ask(config, catalog.MARKS)
+    if not facts["is_counted"]:
         raise Failed(NOT_COUNTED)
     rules = [f"trades between two firms of at least {format_amount(facts['min_value'])} move marks"]
     if facts["firms"] == 1:
@@ -62,13 +60,14 @@ def marks(
         rules.append(f"credit values improve by at most {step_bps / 100:g} % a day")
     rows = [
         {
-            name: value if name == "symbol" else format_price(value) if value else "-"
+            name: (format_price(value) if value else "-") if isinstance(value, int) else value
             for name, value in each.items()
         }
         for each in facts["instruments"]
     ]
     title = f"prices that differ ({len(rows):,} of {facts['total']:,})"
-    report(facts, *rules, *([Table(title, rows)] if rows else []))
+    shown = {key: value for key, value in facts.items() if key != "is_counted"}
+    report(shown, *rules, *([Table(title, rows)] if rows else []))
 
 
 @acting_verb(risk, "set-mark", "exchange risk set-mark AAPL 165.00")

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import sqlite3
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import closing, contextmanager
 from typing import TYPE_CHECKING, Any
 
@@ -20,7 +20,7 @@ from replicated_exchange.exchange.commands.options import (
     yes_option,
 )
 from replicated_exchange.exchange.config.file import Config
-from replicated_exchange.exchange.terminal.output import Table, counted, report
+from replicated_exchange.exchange.terminal.output import Cells, Table, counted, report
 from replicated_exchange.oms.operators.cases import destination_note
 from replicated_exchange.posttrade.notifications.settings import FILE_NAME
 
@@ -75,7 +75,7 @@ def _rows(db: sqlite3.Connection, table: str, user: str | None) -> list[sqlite3.
     return db.execute(query, (user,)).fetchall()
 
 
-def _table(title: str, facts: list[dict[str, Any]], columns: str) -> Table:
+def _table(title: str, facts: Sequence[Cells], columns: str) -> Table:
     def cell(value: Any) -> Any:
         return " ".join(value) if isinstance(value, list) else "" if value is None else value
 

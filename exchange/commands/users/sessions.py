@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from typing import Any, Final, TypeAlias
+from typing import Final, TypeAlias
 
 import click
 
@@ -45,12 +45,18 @@ from replicated_exchange.exchange.connections.pairs import pair_of
 from replicated_exchange.exchange.machine.processes import running_pid
 from replicated_exchange.exchange.machine.volumes import seen_by
 from replicated_exchange.exchange.terminal.output import Table, joined, listed, report, say
-from replicated_exchange.gateway.control import Refused
+from replicated_exchange.gateway.control import Refused, ReloadAnswer
+from replicated_exchange.gateway.session_facts import FixSessionFacts, OuchSessionFacts
 
-Reloads: TypeAlias = dict[str, dict[str, Any]]
+
+class Reload(ReloadAnswer):
+    refused: str | None
+
+
+Reloads: TypeAlias = dict[str, Reload]
 """Gateway -> the fields of gateway.reload.Changes, and "refused": a sentence or None."""
 
-_NOTHING: Final[dict[str, Any]] = {
+_NOTHING: Final[Reload] = {
     "added": [],
     "changed": [],
     "removed": [],
@@ -154,7 +160,7 @@ def _show(config: Config) -> None:
     report(rows, Table("sessions", shown))
 
 
-def _known_sessions(config: Config) -> list[dict[str, Any]]:
+def _known_sessions(config: Config) -> list[dict[str, object]]:
     if config.partition and not config.processes(FIX, DROP_COPY, FIX_MARKET_DATA, OUCH):
         return []
     found = system.run(_sessions(config))
@@ -165,19 +171,20 @@ def _known_sessions(config: Config) -> list[dict[str, Any]]:
     return list(found.values())
 
 
-async def _sessions(config: Config) -> dict[str, dict[str, Any]]:
+async def _sessions(config: Config) -> dict[str, dict[str, object]]:
     """Rows by name, with the same keys for both protocols; a value that one lacks is None."""
     asked = config.processes(FIX, DROP_COPY, FIX_MARKET_DATA, OUCH)
     requests = (get_json(gateway.http, "/sessions") for gateway in asked)
     answers = await asyncio.gather(*requests, return_exceptions=True)
-    found: dict[str, dict[str, Any]] = {}
+    found: dict[str, dict[str, object]] = {}
     answering = set()  # by client ID, because only one of a pair serves
     for gateway, answer in zip(asked, answers, strict=True):
         if not isinstance(answer, BaseException):
             answering.add(gateway.client_id)
-            for row in (_row(session, gateway.kind is not OUCH) for session in answer):
-                if found.get(row["comp_id"], {}).get("peer") is None:
-                    found[row["comp_id"]] = row
+            for row in map(_ouch_row if gateway.kind is OUCH else _fix_row, answer):
+                name = str(row["comp_id"])
+                if found.get(name, {}).get("peer") is None:
+                    found[name] = row
         elif not isinstance(answer, CONNECT_ERRORS):
             raise answer
     silent = [each.http for each in asked if each.client_id not in answering]
@@ -188,12 +195,21 @@ async def _sessions(config: Config) -> dict[str, dict[str, Any]]:
     return found
 
 
-def _row(session: dict[str, Any], is_fix: bool) -> dict[str, Any]:
+def _fix_row(session: FixSessionFacts) -> dict[str, object]:
+    return {"comp_id": session["comp_id"], "protocol": "fix"} | dict(session)
+
+
+def _ouch_row(session: OuchSessionFacts) -> dict[str, object]:
     """In OUCH the user name takes the place of the CompID, and there is no inbound number."""
-    if is_fix:
-        return {"comp_id": session["comp_id"], "protocol": "fix", **session}
-    row = dict.fromkeys(_COLUMNS.values()) | {"comp_id": session["username"], "protocol": "ouch"}
-    return row | {key: session[key] for key in ("account", "state", "next_out", "peer")}
+    return {
+        **dict.fromkeys(_COLUMNS.values()),
+        "comp_id": session["username"],
+        "protocol": "ouch",
+        "account": session["account"],
+        "state": session["state"],
+        "next_out": session["next_out"],
+        "peer": session["peer"],
+    }
 
 
 def _tell(config: Config, order: str, name: str, result: str) -> None:
@@ -296,12 +312,12 @@ def waiting_here(config: Config, results: Reloads) -> list[str]:
 
 def reload_gateways(config: Config, *, only_removes: bool = False) -> Reloads:
     """Make each gateway that answers on this machine read its file again."""
-    results = {}
+    results: Reloads = {}
     for each, own in ((e, one.name) for e in concerned(config) for one in possible_gateways(e)):
         name = each.full_name(own)
         try:
             reload = reload_gateway(seen_by(each, own).data_dir / own, only_removes=only_removes)
-            results[name] = _NOTHING | system.run(reload)
+            results[name] = {**_NOTHING, **system.run(reload)}
         except Refused as refusal:
             results[name] = _NOTHING | {"refused": str(refusal)}
         except TimeoutError:
@@ -315,8 +331,8 @@ def reload_lines(results: Reloads) -> list[str]:
     """Sentences about the changes that each gateway has taken, and those that need a restart."""
     lines = []
     for name, one in results.items():
-        done = (key for key in ("added", "changed", "removed") if one[key])
-        lines += [f"{name} has {key} {listed(one[key])}" for key in done]
+        done = {"added": one["added"], "changed": one["changed"], "removed": one["removed"]}
+        lines += [f"{name} has {verb} {listed(names)}" for verb, names in done.items() if names]
         lines += [f"{name} needs a restart: {sentence}" for sentence in one["needs_restart"]]
     return lines
 

@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable
 from datetime import datetime
 from functools import partial
 from itertools import starmap
-from typing import Any
+from typing import Any, NotRequired, TypedDict
 
 import click
 
@@ -191,7 +191,24 @@ def list_users(config: Config, find: str) -> None:
     report(rows, Table("users", shown, ["name", "account", "firm", "role", "keys", *used]))
 
 
-def user_rows(config: Config, text: str = "") -> list[dict[str, Any]]:
+class UserRow(TypedDict):
+    """A user as --json prints it."""
+
+    name: str
+    account: str
+    role: str
+    keys: list[str]
+    firm: NotRequired[str]
+    second_factor: NotRequired[str]
+    recovery_codes: NotRequired[int]
+    passkey_count: NotRequired[int]
+    issuer: NotRequired[str]
+    subject: NotRequired[str]
+    rate_class: NotRequired[str]
+    keys_expire: NotRequired[dict[str, str]]
+
+
+def user_rows(config: Config, text: str = "") -> list[UserRow]:
     """The users whose name, account or firm contains a text in any case, also revoked ones."""
 
     def fits(user: User) -> bool:
@@ -210,7 +227,7 @@ def user_rows(config: Config, text: str = "") -> list[dict[str, Any]]:
     return _rows_of(config, lambda: on_nodes(config, read), fits)
 
 
-def named_rows(config: Config, *names: str) -> list[dict[str, Any]]:
+def named_rows(config: Config, *names: str) -> list[UserRow]:
     """Those of these users who exist."""
     read = partial(ask, config, catalog.NAMED_USERS, *names)
     return _rows_of(config, read, lambda user: user.name in names)
@@ -218,7 +235,7 @@ def named_rows(config: Config, *names: str) -> list[dict[str, Any]]:
 
 def _rows_of(
     config: Config, read: Callable[[], Iterable[Any]], fits: Callable[[User], bool]
-) -> list[dict[str, Any]]:
+) -> list[UserRow]:
     """A node of release 21407493 refuses to `read`, and lists all its users among the events."""
     try:
         rows = read()
@@ -232,22 +249,30 @@ def _rows_of(
         rows = [
             row for one in answers if one.request_id == question.request_id for row in one.users
         ]
-    return [
-        {"name": user.name, "account": user.account, "role": UserRole(user.role).name.lower()}
-        | {"keys": [key_id for key_id, _ in user.keys]}
-        | ({"firm": user.firm} if user.firm else {})
-        | (_factors(user) if user.has_factor else {})
-        | dict(zip(("issuer", "subject"), user.subject, strict=False))
-        | ({"rate_class": user.rate_class} if user.rate_class else {})
-        | ({"keys_expire": _ends(config, user)} if user.key_ends else {})
-        for user in filter(fits, starmap(User, rows))
-    ]
+    return [_row_of(config, user) for user in filter(fits, starmap(User, rows))]
 
 
-def _factors(user: User) -> dict[str, Any]:
-    kind = "totp" if user.secret else "passkey"
-    passkeys = {"passkey_count": len(user.passkeys)} if user.passkeys else {}
-    return {"second_factor": kind, "recovery_codes": len(user.recovery), **passkeys}
+def _row_of(config: Config, user: User) -> UserRow:
+    row = UserRow(
+        name=user.name,
+        account=user.account,
+        role=UserRole(user.role).name.lower(),
+        keys=[key_id for key_id, _ in user.keys],
+    )
+    if user.firm:
+        row["firm"] = user.firm
+    if user.has_factor:
+        row["second_factor"] = "totp" if user.secret else "passkey"
+        row["recovery_codes"] = len(user.recovery)
+        if user.passkeys:
+            row["passkey_count"] = len(user.passkeys)
+    if user.subject:
+        row["issuer"], row["subject"] = user.subject[:2]
+    if user.rate_class:
+        row["rate_class"] = user.rate_class
+    if user.key_ends:
+        row["keys_expire"] = _ends(config, user)
+    return row
 
 
 def _ends(config: Config, user: User) -> dict[str, str]:
@@ -270,7 +295,7 @@ def set_role(config: Config, name: str, role: str, account: str, firm: str) -> N
         raise click.UsageError("the role risk needs --firm FIRM1, and neither goes with --account")
     before = named_rows(config, name) if account or firm else []
     act_or_fail(config, SetUserRole(CommandKind.SET_USER_ROLE, name, ROLES[role], account, firm))
-    facts: dict[str, Any] = {"name": name, "role": role}
+    facts: dict[str, str | list[str]] = {"name": name, "role": role}
     lines = [f"{name} has the role {role}, and must log in again"]
     for row in (row for row in before if (row["account"], row.get("firm", "")) != (account, firm)):
         facts |= {"account": account, "firm": firm, "revoked_keys": row["keys"]}
