@@ -74,13 +74,9 @@ def list_actions(config: Config, last: int | None, wants_all: bool, **options: A
     from_ns = time_option("--from", options["start"], calendar) if options["start"] else 0
     to_ns = time_option("--to", options["end"], calendar) if options["end"] else _ALL
     count = last or (_ALL if wants_all or from_ns else _LAST)
-    places = [config] if options["archive"] else concerned(config)
-    lists = of_those_there(
-        places,
-        lambda each: _actions(
-            each, count, from_ns, to_ns, _Source(options["archive"], options["key"])
-        ),
-    )
+    source = _Source(options["archive"], options["key"])
+    places = [config] if source.archive else concerned(config)
+    lists = of_those_there(places, lambda each: _actions(each, count, from_ns, to_ns, source))
     found = [(one, each) for each, actions in lists for one in actions]
     if places[1:]:
         found = sorted(found, key=lambda pair: pair[0].time_ns)[-count:]
@@ -124,7 +120,7 @@ def _print_csv(rows: list[dict[str, Any]], *, has_partitions: bool) -> None:
         writer.writerow(no_formula(cell or "") for cell in cells)
 
 
-def _print_list(rows: list[dict[str, Any]]) -> None:
+def _print_list(rows: list[dict[str, str]]) -> None:
     """A table without its empty columns, or paragraphs if the terminal is too narrow for it."""
     columns = [name for name in (*_COLUMNS, "partition") if any(row.get(name) for row in rows)]
     if rows and streams.stdout().isatty():
@@ -189,7 +185,7 @@ def _reaching_back(
     return wanted.of([one.action for one in with_details(found, of_nodes)])
 
 
-def _table_row(row: dict[str, Any]) -> dict[str, Any]:
+def _table_row(row: dict[str, Any]) -> dict[str, str]:
     added_by = f" (added by {row['added_by']})" if row["added_by"] else ""
     return {
         "time": row["time"],

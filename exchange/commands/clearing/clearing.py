@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from datetime import date
 from itertools import islice
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, TypedDict, Unpack
 
 import click
 
@@ -152,7 +152,13 @@ def _list_options(function: Function) -> Function:
     return function
 
 
-def _list(config: Config, name: str, columns: str, options: dict[str, Any], **values: Any) -> None:
+class _ListOptions(TypedDict):
+    as_csv: bool
+    limit: int | None
+    wants_all: bool
+
+
+def _list(config: Config, name: str, columns: str, options: _ListOptions, **values: Any) -> None:
     """Print a list. `columns` are words such as `price:money`, with a Kind of posttrade.tables. For
     people, a row's `amount` is split into `shares` and `cash` by its asset."""
     from replicated_exchange.posttrade import tables
@@ -171,7 +177,7 @@ def _list(config: Config, name: str, columns: str, options: dict[str, Any], **va
     rows = (row for part in (first, islice(items, limit and limit - 1)) for row in part)
     if wants_json():
 
-        def facts() -> dict[str, Any]:
+        def facts() -> dict[str, object]:
             is_complete = next(items, None) is None and not reader.warnings
             return dict(head, is_complete=is_complete, warnings=reader.warnings)
 
@@ -213,7 +219,9 @@ def _cells(rows: Iterable[dict[str, Any]], columns: Sequence[Any]) -> Iterator[l
 @_symbol_option
 @_date_option("--date", "day", about="Only this settlement date, as YYYY-MM-DD.")
 @_list_options
-def obligations(config: Config, account: str, symbol: str, day: int | None, **options: Any) -> None:
+def obligations(
+    config: Config, account: str, symbol: str, day: int | None, **options: Unpack[_ListOptions]
+) -> None:
     """List the net shares and money that are not yet due or settled.
 
     An account receives positive amounts, and delivers or pays negative ones. `exchange clearing
@@ -227,7 +235,7 @@ def obligations(config: Config, account: str, symbol: str, day: int | None, **op
 @_account_option
 @_symbol_option
 @_list_options
-def fails(config: Config, account: str, symbol: str, **options: Any) -> None:
+def fails(config: Config, account: str, symbol: str, **options: Unpack[_ListOptions]) -> None:
     """List the deliveries that are late, the oldest first.
 
     An account must deliver a negative quantity, and is owed a positive one. `lacking` are the
@@ -244,7 +252,7 @@ def fails(config: Config, account: str, symbol: str, **options: Any) -> None:
 @config_verb(clearing, "debts", "exchange clearing debts")
 @_account_option
 @_list_options
-def debts(config: Config, account: str, **options: Any) -> None:
+def debts(config: Config, account: str, **options: Unpack[_ListOptions]) -> None:
     """List the accounts that owe more than they can pay, the oldest first.
 
     `amount` is the deposit that ends the debt. `exchange clearing balances ACCOUNT` shows what it
@@ -257,7 +265,7 @@ def debts(config: Config, account: str, **options: Any) -> None:
 @config_verb(clearing, "balances", "exchange clearing balances ACC1")
 @click.argument("account")
 @_list_options
-def balances(config: Config, account: str, **options: Any) -> None:
+def balances(config: Config, account: str, **options: Unpack[_ListOptions]) -> None:
     """List an account's cash and shares: settled, due and open."""
     columns = "book symbol serial:number shares:count cash:money"
     _list(config, "balances", columns, options, account=account)
@@ -269,7 +277,11 @@ def balances(config: Config, account: str, **options: Any) -> None:
 @_date_option("--to", "last", about="The last day.")
 @_list_options
 def transfers(
-    config: Config, account: str, first: int | None, last: int | None, **options: Any
+    config: Config,
+    account: str,
+    first: int | None,
+    last: int | None,
+    **options: Unpack[_ListOptions],
 ) -> None:
     """List an account's transfers in the ledger, the oldest first."""
     if first and last and last < first:

@@ -88,7 +88,7 @@ def confirmations(
     out, zone = streams.stdout().buffer, trade_calendar(config).zone
     if wants_json():
 
-        def facts() -> dict[str, Any]:
+        def facts() -> dict[str, object]:
             is_complete = next(items, None) is None and not reader.warnings
             known = {"account": account, "event_seq": head["settled_seq"]}
             return known | {"is_complete": is_complete, "warnings": reader.warnings}

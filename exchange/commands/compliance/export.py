@@ -8,7 +8,7 @@ import hashlib
 import os
 from collections.abc import Callable, Iterable, Iterator
 from pathlib import Path
-from typing import IO, Any, Final
+from typing import IO, Final, Unpack
 
 import click
 
@@ -22,6 +22,7 @@ from replicated_exchange.exchange.commands.compliance.short_codes import (
 from replicated_exchange.exchange.commands.dates import local_calendar
 from replicated_exchange.exchange.commands.options import Failed, Function, cli, config_verb
 from replicated_exchange.exchange.commands.records.report import (
+    Filters,
     Reading,
     filter_options,
     opened,
@@ -70,11 +71,15 @@ def _options(function: Function) -> Function:
     return function
 
 
+class _Options(Filters):
+    output: Path
+
+
 class _Export:
     """One file. Its head states facts about all records, so these wait in a temporary file."""
 
-    def __init__(self, config: Config, options: dict[str, Any]) -> None:
-        self.selection = selection_of(options | {"name": ""}, local_calendar(config))
+    def __init__(self, config: Config, options: _Options) -> None:
+        self.selection = selection_of(options, local_calendar(config))
         self._config, self._reading = config, Reading(config, self.selection)
         self._path: Path = options["output"]
         if not self._path.parent.is_dir():
@@ -160,7 +165,9 @@ def _spool(lines: Iterable[str], body: IO[bytes], is_compressed: bool) -> None:
 @_options
 @register_option
 @click.option("--incomplete", is_flag=True, help="Leave out the records that have no ISIN or MIC.")
-def rts24(config: Config, register: Path | None, incomplete: bool, **options: Any) -> None:
+def rts24(
+    config: Config, register: Path | None, incomplete: bool, **options: Unpack[_Options]
+) -> None:
     """Write MiFID II order records as ISO 20022 auth.113.001.01.
 
     The file has each event of each order, rejected orders and cancels, the trading phases and the
@@ -189,7 +196,7 @@ def rts24(config: Config, register: Path | None, incomplete: bool, **options: An
 
 @config_verb(export, "cat", "exchange compliance export cat --day 2030-01-31 --output events.json")
 @_options
-def cat(config: Config, **options: Any) -> None:
+def cat(config: Config, **options: Unpack[_Options]) -> None:
     """Write order events in the form of the US Consolidated Audit Trail.
 
     Each line is a JSON object, as a member that runs an ATS reports it. The first line says that

@@ -6,9 +6,10 @@ import contextlib
 import os
 from collections.abc import Callable, Iterator, Sequence
 from datetime import date
+from functools import partial
 from itertools import chain, islice
 from pathlib import Path
-from typing import Any, BinaryIO, Final
+from typing import Any, BinaryIO, Final, NotRequired, TypedDict, Unpack
 
 import click
 
@@ -75,6 +76,11 @@ def report() -> None:
     """
 
 
+class _Ends(TypedDict):
+    event_seq: int
+    event_seqs: NotRequired[list[int]]
+
+
 class Reading:
     """Asks the stores of the partitions that a verb concerns about one selection, and collects what
     the operator must know of the answer. Raises ExitWith."""
@@ -88,10 +94,13 @@ class Reading:
         return self._parts[0].state
 
     @property
-    def ends(self) -> dict[str, Any]:
+    def ends(self) -> _Ends:
         """The last event of the answer, and that of each partition if it has several."""
         numbers = [each.state["event_seq"] for each in self._parts]
-        return {"event_seq": numbers[0]} | ({"event_seqs": numbers} if numbers[1:] else {})
+        ends = _Ends(event_seq=numbers[0])
+        if len(numbers) > 1:
+            ends["event_seqs"] = numbers
+        return ends
 
     @property
     def has_nodes(self) -> bool:
@@ -201,7 +210,8 @@ class _Part:
         return found
 
     def unknown_name(self) -> str:
-        names = self._selection[2:6]
+        selection = self._selection
+        names = selection.firm, selection.account, selection.session, selection.symbol
         try:
             if any(names):
                 self._ask_nodes(lambda nodes: catalog.SELECTED_SESSIONS.read(nodes.ask, *names))
@@ -218,16 +228,41 @@ async def _end_of(nodes: EventReader) -> int:
 # --- options --------------------------------------------------------------------------------------
 
 
+class Filters(TypedDict):
+    """The values of `filter_options`, and of the two filters that only some reports have."""
+
+    day: int | None
+    month: str | None
+    start: str | None
+    end: str | None
+    firm: str
+    account: str
+    session: str
+    symbol: str
+    side: str | None
+    order: int | None
+    status: NotRequired[str | None]
+    name: NotRequired[str]
+
+
+class _Options(Filters):
+    limit: int | None
+    wants_all: bool
+    as_csv: bool
+    parquet: Path | None
+    output: Path | None
+
+
 def filter_options() -> list[Callable[[Function], Function]]:
     """The options of a period, a member, an instrument and an order."""
-    name: dict[str, Any] = {"default": "", "metavar": "NAME"}
+    name_option = partial(click.option, default="", metavar="NAME")
     return [
         click.option("--day", type=LOCAL_DATE, help="2030-01-31, or yesterday.  [default: today]"),
         click.option("--month", metavar="MONTH", help="2030-01, this or last."),
         time_range_options,
-        click.option("--firm", **name, help="Only those of this firm."),
-        click.option("--account", **name, help="Only those of this account."),
-        click.option("--session", **name, help="Only those of this session."),
+        name_option("--firm", help="Only those of this firm."),
+        name_option("--account", help="Only those of this account."),
+        name_option("--session", help="Only those of this session."),
         click.option("--symbol", default="", help="Only those in this instrument."),
         click.option("--side", type=click.Choice([*SIDES]), help="sell includes short sales."),
         click.option(
@@ -284,8 +319,9 @@ def _by(groups: Sequence[str], default: str) -> Callable[[Function], Function]:
     )
 
 
-def _period(options: dict[str, Any], calendar: Calendar) -> tuple[int, int]:
-    day, month, start, end = (options[key] for key in ("day", "month", "start", "end"))
+def _period(options: Filters, calendar: Calendar) -> tuple[int, int]:
+    day, month = options["day"], options["month"]
+    start, end = options["start"], options["end"]
     if month and (day or start or end):
         raise click.UsageError("choose --month, or --day, --from and --to")
     first = day or today(calendar)
@@ -295,7 +331,7 @@ def _period(options: dict[str, Any], calendar: Calendar) -> tuple[int, int]:
         if day:
             raise click.UsageError("with --day, --from and --to take times such as 09:30")
         from_ns, to_ns = 0, NEVER_NS
-    elif not (day or month or start or end) and (options["order"] or options["name"]):
+    elif not (day or month or start or end) and (options["order"] or options.get("name")):
         from_ns, to_ns = 0, NEVER_NS
     from_ns = time_option("--from", start, calendar, first) if start else from_ns
     to_ns = time_option("--to", end, calendar, first) if end else to_ns
@@ -306,14 +342,23 @@ def _period(options: dict[str, Any], calendar: Calendar) -> tuple[int, int]:
     return from_ns, to_ns
 
 
-def selection_of(options: dict[str, Any], calendar: Calendar) -> Selection:
-    texts = (options.get(key) or "" for key in Selection._fields[2:8])
-    return Selection._make(
-        (*_period(options, calendar), *texts, options["order"] or 0, options["name"])
+def selection_of(options: Filters, calendar: Calendar) -> Selection:
+    from_ns, to_ns = _period(options, calendar)
+    return Selection(
+        from_ns=from_ns,
+        to_ns=to_ns,
+        firm=options["firm"],
+        account=options["account"],
+        session=options["session"],
+        symbol=options["symbol"],
+        side=options["side"] or "",
+        status=options.get("status") or "",
+        order_id=options["order"] or 0,
+        name=options.get("name", ""),
     )
 
 
-def _destination(options: dict[str, Any]) -> tuple[str, Path | None]:
+def _destination(options: _Options) -> tuple[str, Path | None]:
     """The suffix of the format, and the file."""
     asked = {".csv": options["as_csv"], ".json": wants_json(), ".parquet": options["parquet"]}
     formats, path = [suffix for suffix, is_asked in asked.items() if is_asked], options["output"]
@@ -348,13 +393,13 @@ def opened(path: Path | None) -> Iterator[BinaryIO]:
     if not path.parent.is_dir():
         raise click.UsageError(f"the folder {path.parent} does not exist: create it first")
     target = path.resolve()
-    partial = target.with_name(f".{target.name[:100]}.{os.getpid()}.part")
+    unfinished = target.with_name(f".{target.name[:100]}.{os.getpid()}.part")
     try:
-        with disk_steps.open_file(partial) as file:
+        with disk_steps.open_file(unfinished) as file:
             yield file
-        partial.replace(target)
+        unfinished.replace(target)
     finally:
-        partial.unlink(missing_ok=True)
+        unfinished.unlink(missing_ok=True)
 
 
 def _title(question: str, selection: Selection, calendar: Calendar) -> str:
@@ -375,7 +420,7 @@ def _title(question: str, selection: Selection, calendar: Calendar) -> str:
 
 
 def _write(
-    config: Config, question: str, columns: Sequence[Column], options: dict[str, Any], **values: Any
+    config: Config, question: str, columns: Sequence[Column], options: _Options, **values: Any
 ) -> None:
     calendar = local_calendar(config)
     selection, (suffix, path) = selection_of(options, calendar), _destination(options)
@@ -408,7 +453,7 @@ def _write(
             )
         is_cut = next(items, None) is not None
 
-    def facts() -> dict[str, Any]:
+    def facts() -> dict[str, object]:
         period = selection.from_ns, selection.to_ns if selection.to_ns < NEVER_NS else None
         found = {"from_ns": period[0], "to_ns": period[1], **reading.ends}
         return found | {"is_complete": not (warnings or is_cut), "warnings": warnings}
@@ -456,7 +501,7 @@ def _splits(reading: Reading, selection: Selection, calendar: Calendar) -> list[
 
 @config_verb(report, "orders", "exchange report orders --account ACC1 --day 2030-01-31 --csv")
 @_of_orders
-def orders(config: Config, **options: Any) -> None:
+def orders(config: Config, **options: Unpack[_Options]) -> None:
     """List the orders that were entered in a period.
 
     Each order has one row with its latest state, also a rejected one.
@@ -466,7 +511,7 @@ def orders(config: Config, **options: Any) -> None:
 
 @config_verb(report, "trades", "exchange report trades --symbol AAPL --from 09:30 --to 09:35")
 @_of_trades
-def trades(config: Config, **options: Any) -> None:
+def trades(config: Config, **options: Unpack[_Options]) -> None:
     """List trades with their buyers and sellers.
 
     A trade is listed if one of its sides fits all filters.
@@ -476,7 +521,7 @@ def trades(config: Config, **options: Any) -> None:
 
 @config_verb(report, "executions", "exchange report executions --firm FIRM1 --month last --csv")
 @_of_trades
-def executions(config: Config, **options: Any) -> None:
+def executions(config: Config, **options: Unpack[_Options]) -> None:
     """List executions (one side of a trade each), with liquidity and fee.
 
     No row names the other side, so a member may get the report of its firm.
@@ -486,7 +531,7 @@ def executions(config: Config, **options: Any) -> None:
 
 @config_verb(report, "routes", "exchange report routes --account ACC1 --day 2030-01-02")
 @_options([], "")
-def routes(config: Config, **options: Any) -> None:
+def routes(config: Config, **options: Unpack[_Options]) -> None:
     """List the child orders that were sent to other venues.
 
     Each row has the shares that the venue has filled until now, their value and the venue's fee.
@@ -500,7 +545,7 @@ def routes(config: Config, **options: Any) -> None:
     "--adjusted", is_flag=True, help="Adjust share counts for later splits in the period."
 )
 @_options((), "")
-def volume(config: Config, by: list[str], adjusted: bool, **options: Any) -> None:
+def volume(config: Config, by: list[str], adjusted: bool, **options: Unpack[_Options]) -> None:
     """Sum trades, shares, value and fees.
 
     Busted trades count only in their own columns. A trade counts once, unless a filter or a group
@@ -515,7 +560,7 @@ def volume(config: Config, by: list[str], adjusted: bool, **options: Any) -> Non
 @config_verb(report, "fill-rate", "exchange report fill-rate --firm FIRM1 --by session")
 @_by(sums.FILL_RATE_GROUPS, "account")
 @_of_orders
-def fill_rate(config: Config, by: list[str], **options: Any) -> None:
+def fill_rate(config: Config, by: list[str], **options: Unpack[_Options]) -> None:
     """Show how much of the entered orders has traded.
 
     fill_rate is the part of the shares that have traded, and order_fill_rate the part of the orders
@@ -531,7 +576,7 @@ def fill_rate(config: Config, by: list[str], **options: Any) -> None:
 @config_verb(report, "quality", "exchange report quality --month 2030-01 --by symbol,type")
 @_by(("day", "symbol", "firm", "account", "type"), "symbol")
 @_options((), "")
-def quality(config: Config, by: list[str], **options: Any) -> None:
+def quality(config: Config, by: list[str], **options: Unpack[_Options]) -> None:
     """Show spreads, price improvement, fill rate and speed.
 
     The report counts the orders that were entered in the period. Spreads compare each trade of an
