@@ -4,11 +4,12 @@ from __future__ import annotations
 
 from abc import ABC, abstractmethod
 from collections.abc import AsyncGenerator, Collection, Sequence
-from typing import Any, Final, Protocol
+from typing import Final, Protocol
 
 from replicated_exchange.cluster.reader import Piece, Position, ReadBatch
 from replicated_exchange.oms.events.table import RECORDED
 from replicated_exchange.posttrade.missed_events import Missed
+from replicated_exchange.posttrade.status import PartFacts
 
 GATHER_S: Final = 0.04
 """The `gather_s` of a consumer's EventReader."""
@@ -71,7 +72,7 @@ class Consumer(ABC):
         """Called every few seconds without events. Raise Unavailable if the destination is away,
         or is no longer at the cursor of the last `write`."""
 
-    def facts(self) -> dict[str, Any]:
+    def facts(self) -> PartFacts:
         """Further entries in /status. Unlike the other methods, this runs on the event loop."""
         return {}
 

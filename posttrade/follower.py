@@ -24,6 +24,7 @@ from replicated_exchange.posttrade.consumer import (
 from replicated_exchange.posttrade.consumer_process import ConsumerProcess
 from replicated_exchange.posttrade.failing_event import FailingEvent
 from replicated_exchange.posttrade.missed_events import Missed
+from replicated_exchange.posttrade.status import PartFacts
 
 FIRST_WAIT_S: Final = 0.1
 LONGEST_WAIT_S: Final = 5.0
@@ -92,10 +93,15 @@ class ConsumerRunner:
         """The events that the consumer must skip to get past a bug, once they are known."""
         return self._failing.skippable if self._failing else None
 
-    def facts(self) -> dict[str, Any]:
+    def facts(self) -> PartFacts:
         """The consumer's entry in /status."""
-        facts = {"event_seq": self.number, "behind": self.behind, "failures": self.failures}
-        return facts | {"is_starting": not self.openings} | self._consumer.facts()
+        return {
+            "event_seq": self.number,
+            "behind": self.behind,
+            "failures": self.failures,
+            "is_starting": not self.openings,
+            **self._consumer.facts(),
+        }
 
     async def run(self) -> None:
         """Follow until canceled. After any failure the consumer starts again from what it has

@@ -4,11 +4,12 @@
 from __future__ import annotations
 
 import asyncio
-from typing import Any, Final
+from typing import Final
 
 from replicated_exchange.cluster.members.access import HOLD_QUERY
 from replicated_exchange.cluster.retention.client import ArchiveClient
 from replicated_exchange.posttrade.follower import ConsumerRunner
+from replicated_exchange.posttrade.status import PartFacts
 
 LAG_EVENTS: Final = 40_000
 """The store lags if so many events wait. They fill one of its transactions."""
@@ -24,7 +25,7 @@ class LagReporter:
     def __init__(self, nodes: ArchiveClient, store: ConsumerRunner) -> None:
         self._nodes, self._store = nodes, store
 
-    def facts(self) -> dict[str, Any]:
+    def facts(self) -> PartFacts:
         return {}
 
     async def run(self) -> None:

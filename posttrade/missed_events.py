@@ -5,9 +5,18 @@ from __future__ import annotations
 import sqlite3
 from collections.abc import Iterable, Sequence
 from datetime import UTC, datetime, tzinfo
-from typing import Final, NamedTuple
+from typing import Final, NamedTuple, TypedDict
 
 NEVER_NS: Final = 2**63 - 1
+
+
+class MissedFacts(TypedDict):
+    """A Missed in JSON."""
+
+    event_seq: int
+    first_event_seq: int
+    from_ns: int
+    to_ns: int
 
 
 class Missed(NamedTuple):
@@ -17,6 +26,14 @@ class Missed(NamedTuple):
     first_event_seq: int
     from_ns: int
     to_ns: int
+
+    def facts(self) -> MissedFacts:
+        return {
+            "event_seq": self.event_seq,
+            "first_event_seq": self.first_event_seq,
+            "from_ns": self.from_ns,
+            "to_ns": self.to_ns,
+        }
 
     def touches(self, from_ns: int, to_ns: int) -> bool:
         """Whether a period, which ends before `to_ns`, may have some of the events."""

@@ -25,6 +25,7 @@ from replicated_exchange.cluster.reader import EventReader, Position
 from replicated_exchange.oms.operators.confirmations import CONFIRMING
 from replicated_exchange.posttrade.consumer import Unavailable
 from replicated_exchange.posttrade.same_history import is_foreign
+from replicated_exchange.posttrade.status import LaterEventsFacts
 
 _LOOKED_AT: Final = 200
 """A reader does not get every event, so the search for a time looks at several."""
@@ -52,6 +53,22 @@ class LaterEvents(NamedTuple):
     """The events were removed after a confirmation, and another program has written them again."""
     unchanged_s: float = 0.0
     """For so long the destination has been seen like this."""
+
+    def facts(self) -> LaterEventsFacts:
+        return {
+            "destination": self.destination,
+            "gap": self.gap,
+            "after": self.after,
+            "events": self.events,
+            "last_time_ns": self.last_time_ns,
+            "detail": self.detail,
+            "is_of_copy": self.is_of_copy,
+            "after_time_ns": self.after_time_ns,
+            "is_advancing": self.is_advancing,
+            "is_back": self.is_back,
+            "unchanged_s": self.unchanged_s,
+            "text": self.describe(),
+        }
 
     def describe(self) -> str:
         after = f"event {self.after}{_at(' of ', self.after_time_ns)}"

@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Sequence
-from typing import TYPE_CHECKING, Any, Final, TypeAlias
+from typing import TYPE_CHECKING, Final, TypeAlias
 
 from replicated_exchange.cluster.members.access import ARCHIVE_QUERY, HOLD_QUERY
 from replicated_exchange.cluster.retention.client import ArchiveClient
 from replicated_exchange.posttrade.follower import ConsumerRunner
+from replicated_exchange.posttrade.status import PartFacts
 
 if TYPE_CHECKING:
     from replicated_exchange.posttrade.archive.archiver import Archiver
@@ -43,7 +44,7 @@ class HoldReporter:
     ) -> None:
         self._nodes, self._reports, self.name = nodes, reports, name
 
-    def facts(self) -> dict[str, Any]:
+    def facts(self) -> PartFacts:
         return {}
 
     async def run(self) -> None:

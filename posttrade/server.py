@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Iterator, Sequence
-from typing import Any, Final, Protocol
+from typing import Final, Protocol
 
 from prometheus_client import CollectorRegistry, generate_latest
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metric
@@ -22,6 +22,11 @@ from replicated_exchange.cluster.server.http_server import HttpServer
 from replicated_exchange.cluster.settings import Address
 from replicated_exchange.posttrade.gateway_port import GatewayPort, answer_refusals
 from replicated_exchange.posttrade.restore_confirmation import Takeover
+from replicated_exchange.posttrade.status import (
+    PartFacts,
+    PartStatus,
+    ProcessStatus,
+)
 
 FIGURES: Final = {
     "event_seq": "Last event that the consumer has written",
@@ -75,7 +80,7 @@ class ConsumerTask(Protocol):
     def problem(self) -> str:
         """A sentence while the consumer cannot work; else ""."""
 
-    def facts(self) -> dict[str, Any]:
+    def facts(self) -> PartFacts:
         """Its entry in /status. Each key of FIGURES is also a metric."""
 
     async def run(self) -> None:
@@ -127,24 +132,23 @@ class ConsumerTasks:
         await asyncio.gather(*self._tasks, return_exceptions=True)
         await asyncio.gather(*(consumer.close() for consumer in self._consumers))
 
-    def status(self) -> dict[str, Any]:
-        consumers = {
-            each.name: each.facts() | {"problem": self._problem_of(each)}
-            for each in self._consumers
-        }
-        for facts in consumers.values():
-            if self._takeover and (later := self._takeover.behind(facts["problem"])):
-                facts["later_events"] = later._asdict() | {"text": later.describe()}
-        return {"parts": consumers}
+    def status(self) -> ProcessStatus:
+        return {"parts": {each.name: self._status_of(each) for each in self._consumers}}
+
+    def _status_of(self, consumer: ConsumerTask) -> PartStatus:
+        facts = consumer.facts()
+        problem = self._problem_of(consumer)
+        if self._takeover and (later := self._takeover.behind(problem)):
+            return {**facts, "problem": problem, "later_events": later.facts()}
+        return {**facts, "problem": problem}
 
     def collect(self) -> Iterator[Metric]:
         """For prometheus_client."""
         families: dict[str, GaugeMetricFamily | CounterMetricFamily] = {}
         for consumer in self._consumers:
-            for key, value in (
-                consumer.facts() | {"waits": bool(self._problem_of(consumer))}
-            ).items():
-                if key in FIGURES:
+            figures = {**consumer.facts(), "waits": bool(self._problem_of(consumer))}
+            for key, value in figures.items():
+                if key in FIGURES and isinstance(value, int | float):
                     if key not in families:
                         families[key] = new_family(key)
                     families[key].add_metric([consumer.name], value)

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import json
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import Any, Final, TypeAlias
 
 from replicated_exchange.cluster.errors import ClientRefused
@@ -16,13 +16,24 @@ from replicated_exchange.cluster.server.http_library import web
 from replicated_exchange.posttrade.consumer import Unavailable
 from replicated_exchange.posttrade.follower import ConsumerRunner
 from replicated_exchange.posttrade.gateway_port import Caller, PortRoute, Refusal
-from replicated_exchange.posttrade.missed_events import Missed
+from replicated_exchange.posttrade.missed_events import Missed, MissedFacts
 from replicated_exchange.posttrade.reports.remote import GAPS_PATH
 
 NextKept: TypeAlias = Callable[[int], Awaitable[tuple[int, int]]]
 """The number and the time of the first event behind a cursor that can still be read."""
 
 PATIENCE_S: Final = 30.0
+
+
+class PartGap(MissedFacts):
+    """The events that a consumer lacks. Unless they are deleted, it fails on them."""
+
+    part: str
+    can_skip: bool
+    is_deleted: bool
+
+
+_Answer: TypeAlias = Callable[[Mapping[str, int]], Awaitable[list[PartGap]]]
 
 
 def gap_routes(
@@ -37,16 +48,20 @@ def gap_routes(
         kept, time_ns = await next_kept(runner.number)
         return Missed(kept - 1, first, runner.reached_ns, time_ns) if kept > first else None
 
-    async def listed(_: dict[str, Any]) -> list[dict[str, Any]]:
+    async def listed(_: Mapping[str, int]) -> list[PartGap]:
         found = [(runner, await gap_of(runner)) for runner in runners]
         return [
-            {"part": runner.name, "can_skip": runner.can_skip, **gap._asdict()}
-            | {"is_deleted": runner.lacks_events}
+            {
+                "part": runner.name,
+                "can_skip": runner.can_skip,
+                **gap.facts(),
+                "is_deleted": runner.lacks_events,
+            }
             for runner, gap in found
             if gap is not None
         ]
 
-    async def skipped(agreed: dict[str, Any]) -> list[dict[str, Any]]:
+    async def skipped(agreed: Mapping[str, int]) -> list[PartGap]:
         """`agreed` has the last event that each consumer may miss. No consumer skips more than
         that."""
         gaps = [(one, await gap_of(one)) for one in runners if one.can_skip and one.name in agreed]
@@ -62,7 +77,8 @@ def gap_routes(
         return []
 
     async def ask(request: web.Request) -> web.StreamResponse:
-        answer = {"list": listed, "skip": skipped}.get(request.match_info["question"])
+        answers: dict[str, _Answer] = {"list": listed, "skip": skipped}
+        answer = answers.get(request.match_info["question"])
         try:
             values = json.loads(await request.read())
         except ValueError:

@@ -21,6 +21,7 @@ from replicated_exchange.posttrade.consumer import Unavailable
 from replicated_exchange.posttrade.follower import ConsumerRunner
 from replicated_exchange.posttrade.missed_events import Missed
 from replicated_exchange.posttrade.reports.selection import Store
+from replicated_exchange.posttrade.status import PartFacts
 from replicated_exchange.posttrade.store import mending, months
 from replicated_exchange.posttrade.store.connect import connect, read_store
 from replicated_exchange.posttrade.store.database import TOO_MANY_DAYS, Database, Location
@@ -64,9 +65,11 @@ class Caretaker:
         self._failures = self._removed_before = 0
         self._joining_alert, self._joining_due_s = "", 0.0
 
-    def facts(self) -> dict[str, Any]:
-        alert = self._joining_alert or self._alert
-        return {"failures": self._failures} | ({"alert": alert} if alert else {})
+    def facts(self) -> PartFacts:
+        facts: PartFacts = {"failures": self._failures}
+        if alert := self._joining_alert or self._alert:
+            facts["alert"] = alert
+        return facts
 
     async def run(self) -> None:
         mended_at, due_s = 0, system.time() + _FIRST_REMOVAL_S

@@ -25,8 +25,10 @@ class AlertReader:
     def __init__(self, config: Config, process: str = OPERATOR) -> None:
         self._config, self._process = config, process
 
-    def answer(self, question: str, values: Mapping[str, Any]) -> dict[str, Any]:
-        """This blocks. Raises Unavailable, and ValueError for a wrong value."""
+    def answer(self, question: str, values: Mapping[str, object]) -> Any:
+        """The question decides the type of the answer, so the caller names it
+        (posttrade/surveillance/answers.py). This blocks. Raises Unavailable, and ValueError for a
+        wrong value."""
         from replicated_exchange.posttrade.surveillance import questions  # noqa: PLC0415
 
         config = self._config
@@ -49,11 +51,11 @@ class AlertReader:
             raise Unavailable(str(problem)) from error
         return dict(found)
 
-    async def ask(self, question: str, values: Mapping[str, Any]) -> dict[str, Any]:
+    async def ask(self, question: str, values: Mapping[str, object]) -> Any:
         """`answer` in a thread."""
         return await asyncio.to_thread(self.answer, question, values)
 
-    def notifications(self, action: str, values: Mapping[str, Any]) -> dict[str, Any]:
+    def notifications(self, action: str, values: Mapping[str, object]) -> dict[str, Any]:
         """A request about the destinations of the officer `user`. It blocks and raises as `answer`
         does."""
         config = self._config
@@ -64,21 +66,21 @@ class AlertReader:
             )
         return self._ask_process(remote.NOTIFICATIONS_PATH, action, values)
 
-    def _ask_process(self, path: str, action: str, values: Mapping[str, Any]) -> dict[str, Any]:
+    def _ask_process(self, path: str, action: str, values: Mapping[str, object]) -> dict[str, Any]:
         if (port := operators_port(self._config, self._process)) is None:
             raise Unavailable("the post-trade process cannot be asked from this machine")
         (found,) = remote.ask(port, action, values, _SILENCE_S, path)
         return dict(found)
 
-    async def addresses_for_page(self, question: Mapping[str, Any]) -> dict[str, Any]:
+    async def addresses_for_page(self, question: Mapping[str, object]) -> dict[str, Any]:
         """See posttrade/notifications/customer_addresses.py."""
         return await _for_page(self._ask_process, remote.CUSTOMERS_PATH, "addresses", question)
 
-    async def ask_for_page(self, question: str, values: Mapping[str, Any]) -> dict[str, Any]:
+    async def ask_for_page(self, question: str, values: Mapping[str, object]) -> dict[str, Any]:
         return await _for_page(self.answer, question, values)
 
     async def notifications_for_page(
-        self, action: str, values: Mapping[str, Any]
+        self, action: str, values: Mapping[str, object]
     ) -> dict[str, Any]:
         return await _for_page(self.notifications, action, values)
 

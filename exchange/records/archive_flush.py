@@ -41,8 +41,8 @@ async def flush_briefly(config: Config, process: Process | None = None) -> str:
         async with asyncio.timeout(FLUSH_S):
             while await nodes.flush(wanted) < wanted:
                 status = await post_trade_status(config, wanted)
-                if problem := status["parts"].get("archive", {}).get("problem"):
-                    return str(problem)
+                if (archiver := status["parts"].get("archive")) and archiver["problem"]:
+                    return archiver["problem"]
                 await asyncio.tasks.sleep(_POLL_S)
         return ""
     return cause

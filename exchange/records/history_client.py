@@ -7,16 +7,22 @@ import hashlib
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
 from pathlib import Path
-from typing import Any, Final
+from typing import Final
 
 from replicated_exchange.cluster.machine import disk_steps, system
 from replicated_exchange.cluster.server.http_library import aiohttp, tcp_connector
 from replicated_exchange.cluster.settings import Address
+from replicated_exchange.posttrade.history.answers import DayList, FileFacts
 
 PATIENCE_S: Final = 1_800.0
 """How long a file may take to be written."""
 _SILENCE_S: Final = 60.0
 _PIECE_BYTES: Final = 256 << 10
+
+
+class Downloaded(FileFacts):
+    name: str
+    path: str
 
 
 class HistoryError(Exception):
@@ -41,14 +47,14 @@ async def _get(
         yield response
 
 
-async def list_days(address: Address, query: Mapping[str, str]) -> dict[str, Any]:
+async def list_days(address: Address, query: Mapping[str, str]) -> DayList:
     """The answer of /v1/days. Raises HistoryError, and one of aiohttp's CLIENT_ERRORS."""
     async with _get(address, "days", query) as response:
-        days: dict[str, Any] = await response.json()
+        days: DayList = await response.json()
         return days
 
 
-async def download(address: Address, name: str, folder: Path) -> dict[str, Any]:
+async def download(address: Address, name: str, folder: Path) -> Downloaded:
     """Fetch a file unless the folder has it, check it, and write NAME.sha256 beside it. An
     interrupted download continues. Returns its facts, and raises as `list_days`."""
     facts, path = await _described(address, name), folder / name
@@ -71,12 +77,12 @@ async def download(address: Address, name: str, folder: Path) -> dict[str, Any]:
     return {"name": name, "path": str(path), **facts}
 
 
-async def _described(address: Address, name: str) -> dict[str, Any]:
+async def _described(address: Address, name: str) -> FileFacts:
     end_s = system.monotonic() + PATIENCE_S
     while True:
         try:
             async with _get(address, "file", {"name": name, "fresh": "1"}) as response:
-                facts: dict[str, Any] = await response.json()
+                facts: FileFacts = await response.json()
                 return facts
         except HistoryError as error:
             if "is being written" not in str(error) or system.monotonic() > end_s:

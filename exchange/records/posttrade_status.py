@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Any
+from typing import TYPE_CHECKING, TypedDict
 
 from replicated_exchange.cluster.gaps import Gaps
 from replicated_exchange.cluster.tools.consumer_lags import OF_PARTITION
@@ -13,8 +13,20 @@ from replicated_exchange.exchange.config.sites import waiting_text
 from replicated_exchange.exchange.connections.http_client import readiness
 from replicated_exchange.exchange.connections.serving_records import WAITING_PATH, first_answer
 from replicated_exchange.exchange.records.lags import lag_text
+from replicated_exchange.posttrade.status import PartStatus
+
+if TYPE_CHECKING:
+    from replicated_exchange.cluster.node_status import NodeStatus
 
 _TIMEOUT_S = 1.0
+
+
+class PostTradeStatus(TypedDict):
+    """`http` is the address of the process. It has no `parts` unless it is `reachable`."""
+
+    reachable: bool
+    http: str
+    parts: dict[str, PartStatus]
 
 
 async def post_trade_status(
@@ -23,14 +35,15 @@ async def post_trade_status(
     gaps: Sequence[Sequence[int]] = (),
     *,
     waits: bool = False,
-) -> dict[str, Any]:
+) -> PostTradeStatus:
     """The /status of the process that serves. A part that waits reads no events and so does not
     know its lag, which is then taken from `last_event_seq`, the last event of the nodes, and their
     `gaps`. The same holds for each part at a site that `waits`, whose nodes may be behind."""
     found = await first_answer(config, WAITING_PATH if waits else "/status")
     if found is None or "parts" not in found[1]:
         return {"reachable": False, "http": str(config.addresses.posttrade), "parts": {}}
-    address, parts = found[0].http, found[1]["parts"]
+    address = found[0].http
+    parts: dict[str, PartStatus] = found[1]["parts"]
     for name, part in parts.items():
         if (waits or part["problem"]) and "event_seq" in part and not name.startswith(OF_PARTITION):
             part["behind"] = max(Gaps(gaps).count(part["event_seq"], last_event_seq), 0)
@@ -51,7 +64,7 @@ async def why_it_waits(config: Config) -> str:
     )
 
 
-def post_trade_lines(status: dict[str, Any]) -> list[str]:
+def post_trade_lines(status: PostTradeStatus) -> list[str]:
     """One line with the lag of all parts, and a warning for each part that waits or alerts."""
     if not status["reachable"]:
         return [f"WARNING: the post-trade process does not answer at {status['http']}"]
@@ -63,7 +76,7 @@ def post_trade_lines(status: dict[str, Any]) -> list[str]:
     return [f"post-trade: {lags}", *warnings] if lags else warnings
 
 
-def _lag(part: dict[str, Any]) -> str:
+def _lag(part: PartStatus) -> str:
     """The position of a part that waits may be of another history, so it is never shown as
     up to date."""
     if part["problem"] and "event_seq" in part:
@@ -75,11 +88,11 @@ def _lag(part: dict[str, Any]) -> str:
     return lag_text(part) + drafted
 
 
-def only_copy(status: dict[str, Any], oldest_event_seq: int) -> list[str]:
+def only_copy(status: PostTradeStatus, oldest_event_seq: int) -> list[str]:
     """A warning if the store has events that neither the nodes nor the archive have."""
-    first, archived = (
-        status["parts"].get(name, {}).get("first_event_seq", 0) for name in ("store", "archive")
-    )
+    firsts = {name: part.get("first_event_seq", 0) for name, part in status["parts"].items()}
+    first = firsts.get("store", 0)
+    archived = firsts.get("archive", 0)
     oldest = min(oldest_event_seq, archived or oldest_event_seq)
     if not 0 < first < oldest:
         return []
@@ -90,7 +103,7 @@ def only_copy(status: dict[str, Any], oldest_event_seq: int) -> list[str]:
     ]
 
 
-def hold_warnings(nodes: Sequence[dict[str, Any]]) -> list[str]:
+def hold_warnings(nodes: Sequence[NodeStatus]) -> list[str]:
     """The warnings of further nodes about readers, unless the first node has the like. Their disks
     or their links may differ."""
     found: dict[tuple[str, bool], str] = {}

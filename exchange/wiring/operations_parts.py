@@ -43,11 +43,11 @@ class _AllAlerts(AlertReader):
         super().__init__(config, process.name)
         self._partitions = [seen_by(process, each) for each in config.all_partitions()]
 
-    def answer(self, question: str, values: Mapping[str, Any]) -> dict[str, Any]:
+    def answer(self, question: str, values: Mapping[str, Any]) -> Any:
         return merged([partial(_ask, each) for each in self._partitions], question, values)
 
 
-def _ask(config: Config, question: str, values: Mapping[str, Any]) -> dict[str, Any]:
+def _ask(config: Config, question: str, values: Mapping[str, Any]) -> Any:
     """`at_least` is an event of home."""
     with naming(config):
         own = {**values, "at_least": 0} if config.partition else values

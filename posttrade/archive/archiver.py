@@ -53,6 +53,7 @@ from replicated_exchange.posttrade.consumer import Unavailable
 from replicated_exchange.posttrade.dates import changes_at, with_changes
 from replicated_exchange.posttrade.follower import BUSY_EVENTS, FIRST_WAIT_S, LONGEST_WAIT_S
 from replicated_exchange.posttrade.restore_confirmation import LaterEvents, Takeover
+from replicated_exchange.posttrade.status import PartFacts
 
 Supplement: TypeAlias = Callable[[int, int], Awaitable[dict[str, bytes]]]
 """Returns further files for the segment with this first and last event. It may raise
@@ -121,7 +122,7 @@ class Archiver:
         self._wait_s = FIRST_WAIT_S
         self._reported_s = self._advanced_s = system.monotonic()
 
-    def facts(self) -> dict[str, Any]:
+    def facts(self) -> PartFacts:
         last = self._last
         ahead, behind = (self._ahead.events, self._ahead.behind) if self._ahead else (0, 0)
         return {

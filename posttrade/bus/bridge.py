@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
 
@@ -19,6 +19,7 @@ from replicated_exchange.posttrade.bus.settings import BusSettings
 from replicated_exchange.posttrade.consumer import Consumer, Unavailable
 from replicated_exchange.posttrade.fence import Fence
 from replicated_exchange.posttrade.restore_confirmation import LaterEvents, Takeover
+from replicated_exchange.posttrade.status import PartFacts
 
 if TYPE_CHECKING:
     from replicated_exchange.posttrade.bus.broker import Broker
@@ -55,7 +56,7 @@ class Bridge(Consumer):
         self._broker: Broker | None = None
         self._bookmark = Bookmark("")
 
-    def facts(self) -> dict[str, Any]:
+    def facts(self) -> PartFacts:
         return {"dead_letters": self._bookmark.dead_letters} if self._has_written else {}
 
     def open(self) -> Position | None:

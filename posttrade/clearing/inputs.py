@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass
 from itertools import accumulate
-from typing import Any, Final, TypeAlias, get_args
+from typing import Final, TypeAlias, get_args
 
 from replicated_exchange.oms.handlers.arrears import refusal_of_sell_out
 from replicated_exchange.oms.price import (
@@ -150,7 +150,7 @@ Input: TypeAlias = (
 )
 
 
-def input_of(name: str, fields: Mapping[str, Any]) -> Input:
+def input_of(name: str, fields: Mapping[str, object]) -> Input:
     """The input with this class name and these values from JSON. Raises ValueError."""
     kinds = {kind.__name__: kind for kind in get_args(Input)}
     values = {key: tuple(each) if isinstance(each, list) else each for key, each in fields.items()}

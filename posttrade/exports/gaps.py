@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from typing import Any, Final, NamedTuple
+from typing import Final, NamedTuple, NotRequired, TypedDict
 
 _EXAMPLES: Final = 10
 
@@ -13,6 +13,15 @@ class Gap(NamedTuple):
 
     field: str
     reason: str
+
+
+class GapRow(TypedDict):
+    """Only a counted gap has `records` and `examples`."""
+
+    field: str
+    reason: str
+    records: NotRequired[int]
+    examples: NotRequired[list[str]]
 
 
 class Gaps:
@@ -31,10 +40,9 @@ class Gaps:
     def examples(self, gap: Gap) -> list[str]:
         return sorted(self._examples.get(gap, ()))
 
-    def rows(self) -> list[dict[str, Any]]:
-        """Each has `field` and `reason`, and a counted one `records` and `examples`."""
-        counted = (
-            gap._asdict() | {"records": count, "examples": self.examples(gap)}
+    def rows(self) -> list[GapRow]:
+        counted = [
+            GapRow(field=gap.field, reason=gap.reason, records=count, examples=self.examples(gap))
             for gap, count in sorted(self._counts.items())
-        )
-        return [*counted, *(gap._asdict() for gap in self._always)]
+        ]
+        return counted + [GapRow(field=gap.field, reason=gap.reason) for gap in self._always]

@@ -13,7 +13,7 @@ from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
-from typing import Any, Final, NamedTuple, TypeVar
+from typing import Final, NamedTuple, TypeVar
 
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.machine.cores import move_helper
@@ -27,6 +27,7 @@ from replicated_exchange.oms.settlement_dates import date_text
 from replicated_exchange.posttrade.consumer import Unavailable
 from replicated_exchange.posttrade.gateway_port import Refusal
 from replicated_exchange.posttrade.history import export
+from replicated_exchange.posttrade.history.answers import DayFacts, DayList, FileFacts, ListedFile
 from replicated_exchange.posttrade.history.database import LAST_NS, Database, reading
 from replicated_exchange.posttrade.history.files import (
     FILE_TYPES,
@@ -39,6 +40,7 @@ from replicated_exchange.posttrade.history.pages import Selection, gap_as_json, 
 from replicated_exchange.posttrade.history.recorder import closing_messages
 from replicated_exchange.posttrade.history.rows import Day, Series
 from replicated_exchange.posttrade.missed_events import Missed
+from replicated_exchange.posttrade.status import PartFacts
 
 INTERVAL_S: Final = 2.0
 RETRY_S: Final = 30.0
@@ -93,7 +95,7 @@ class HistoryService:
         self._jobs: dict[str, asyncio.Task[None]] = {}
         self._reused_until_s: dict[FileType, float] = {}
 
-    def facts(self) -> dict[str, Any]:
+    def facts(self) -> PartFacts:
         return {"days": self._days, "failures": self._failures}
 
     def routes(self) -> list[web.RouteDef]:
@@ -204,16 +206,17 @@ class HistoryService:
         first, last = request.query.get("from", ""), request.query.get("to", "9")
         limit = _number(request, "limit", 100)
 
-        def listed(database: Database) -> dict[str, Any]:
+        def listed(database: Database) -> DayList:
             days = database.days()
             chosen = [day for day in reversed(days) if first <= day.date <= last]
             gaps = [gap_as_json(gap) for gap in database.gaps() if self._is_in(gap, first, last)]
-            return ({"gaps": gaps} if gaps else {}) | {
+            found: DayList = {
                 "timeZone": str(self._calendar().zone),
                 "days": [self._as_json(self._entry(day, days[-1])) for day in chosen[:limit]],
                 "next": chosen[limit].date if len(chosen) > limit else None,
                 "note": None if len(self._types) == len(FILE_TYPES) else _NO_PARQUET,
             }
+            return {"gaps": gaps, **found} if gaps else found
 
         return web.json_response(await self._answer(listed))
 
@@ -222,12 +225,20 @@ class HistoryService:
         start, end = (date_text(self._calendar().date_of(each)) for each in gap[2:])
         return start <= last and first <= end
 
-    def _as_json(self, entry: _Entry) -> dict[str, Any]:
-        day, files = entry.day, []
+    def _as_json(self, entry: _Entry) -> DayFacts:
+        day = entry.day
+        files: list[ListedFile] = []
         for each in self._types:
             file = entry.current(name := each.name(day.date))
-            facts = {"bytes": file and file.size, "sha256": file and file.sha256}
-            files.append({"name": name, **each._asdict(), **facts})
+            files.append(
+                ListedFile(
+                    name=name,
+                    content=each.content,
+                    format=each.format,
+                    bytes=file.size if file else None,
+                    sha256=file.sha256 if file else None,
+                )
+            )
         return {
             "date": day.date,
             "complete": entry.is_complete,
@@ -280,8 +291,10 @@ class HistoryService:
                 raise Refusal(503, f"{name} is being written: ask again")  # an earlier job made it
         if file is None:
             raise Refusal(503, f"{name} cannot be written at present: try again later")
-        facts = {"bytes": file.size, "sha256": file.sha256, "complete": file.is_complete}
-        return web.json_response(facts | {"revision": file.revision})
+        facts = FileFacts(
+            bytes=file.size, sha256=file.sha256, complete=file.is_complete, revision=file.revision
+        )
+        return web.json_response(facts)
 
     async def _send(self, request: web.Request) -> web.StreamResponse:
         """The bytes from `start` to before `end` of the file with `name` and `sha256`."""

@@ -32,6 +32,7 @@ from replicated_exchange.posttrade.ledger.receivables import (
     receivable_statements,
 )
 from replicated_exchange.posttrade.ledger.writer import LedgerWriter, OpenItems
+from replicated_exchange.posttrade.status import PartFacts
 
 Row: TypeAlias = tuple[str, str, int, int, int, int]
 
@@ -194,7 +195,7 @@ class StatingFollower:
         self._is_gap_harmless = False
         """The nodes follow no settlement, so the ledger has nothing to miss."""
 
-    def facts(self) -> dict[str, Any]:
+    def facts(self) -> PartFacts:
         facts = self._follower.facts()
         if self._is_gap_harmless and not facts.get("differences"):
             facts.pop("alert", None)

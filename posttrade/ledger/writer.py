@@ -6,7 +6,7 @@ import json
 from collections import deque
 from collections.abc import Mapping, Sequence
 from datetime import UTC, tzinfo
-from typing import Any, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from replicated_exchange.cluster.gaps import Gaps
 from replicated_exchange.cluster.machine import system
@@ -30,6 +30,7 @@ from replicated_exchange.posttrade.ledger.schema import PAGE_TRANSFERS, LedgerCu
 from replicated_exchange.posttrade.missed_events import Missed
 from replicated_exchange.posttrade.restore_confirmation import LaterEvents, Takeover
 from replicated_exchange.posttrade.same_history import UNLESS_RESET
+from replicated_exchange.posttrade.status import PartFacts
 from replicated_exchange.posttrade.store import lost_rows, union_views, upkeep
 from replicated_exchange.posttrade.store.connect import connect, read_store
 from replicated_exchange.posttrade.store.database import WAS_EMPTY, Database, Location, StoreState
@@ -62,7 +63,7 @@ class OpenItems(NamedTuple):
     findings: Findings = NOTHING
 
 
-def _with_debts(facts: dict[str, Any], found: Findings) -> dict[str, Any]:
+def _with_debts(facts: PartFacts, found: Findings) -> PartFacts:
     names, total = [row[0] for row in found.debts], sum(row[1] for row in found.debts)
     if names:
         who = f"{names[0]} owes" if len(names) == 1 else f"{len(names):,} accounts owe"
@@ -107,7 +108,7 @@ class LedgerWriter(SkippingConsumer):
         self._unsaved = 0
         self._checkpoint = 0, 0
         """The event and the trading day of the last checkpoint, or of the start of this writer."""
-        self._facts: dict[str, Any] = {}
+        self._facts: PartFacts = {}
         self._fails_may_differ = True
         self._is_followed = False
         """Whether the nodes have continued behind the cursor, so the ledger has their history."""
@@ -271,7 +272,7 @@ class LedgerWriter(SkippingConsumer):
     def _note_facts(self) -> None:
         state = self._house.state
         differences = len(state.differences)
-        facts: dict[str, Any] = {"differences": differences, "fails": len(state.fails)}
+        facts: PartFacts = {"differences": differences, "fails": len(state.fails)}
         if differences:
             facts["alert"] = (
                 f"the ledger differs from the accounts in {differences:,} "
@@ -298,7 +299,7 @@ class LedgerWriter(SkippingConsumer):
         is_read = ledger.event_seq not in (0, self._gap)  # the time of a skipped event is unknown
         self.last_event = (ledger.event_seq, ledger.time_ns) if is_read else None
 
-    def facts(self) -> dict[str, Any]:
+    def facts(self) -> PartFacts:
         return self._facts
 
     def on_lost_history(self, after: Position, sentence: str) -> None:

@@ -18,7 +18,14 @@ from replicated_exchange.posttrade.exposure.report import (
 from replicated_exchange.posttrade.exposure.returns import Returns
 from replicated_exchange.posttrade.merged.asking import Ask, moves_from_ns
 from replicated_exchange.posttrade.reports import risk as of_one
-from replicated_exchange.posttrade.reports.risk import Day, StoredRecords
+from replicated_exchange.posttrade.reports.risk import (
+    BacktestRow,
+    Day,
+    PortfolioRow,
+    PortfoliosHead,
+    RiskHead,
+    StoredRecords,
+)
 from replicated_exchange.posttrade.reports.selection import Store
 from replicated_exchange.posttrade.reports.sub_accounts import moved
 
@@ -90,6 +97,7 @@ class _Records:
         answers = [list(ask("closes", date=selected.get("date", 0))) for ask in partitions]
         self.days = [Day(*row[:-1]) for row in answers[0][1:]]
         self.imported: dict[str, int] = {}
+        self._head: RiskHead
         self._positions: defaultdict[int, list[Position]] = defaultdict(list)
         self._equities: defaultdict[Level, Counter[str]] = defaultdict(Counter)
         first, returns = max(first_of(len(self.days)), 0), dict[str, Returns]()
@@ -120,8 +128,8 @@ class _Records:
     def equities(self, index: int, level: Level) -> Counter[str]:
         return self._equities[level]
 
-    def head(self) -> dict[str, Any]:
-        return dict(self._head)
+    def head(self) -> RiskHead:
+        return self._head.copy()
 
 
 def risk(
@@ -130,12 +138,12 @@ def risk(
     limit: int = 0,
     stress_bps: int = STRESS_BPS,
     **selected: Any,
-) -> Iterator[dict[str, Any]]:
+) -> Iterator[PortfoliosHead | PortfolioRow]:
     records = _Records(partitions, lambda count: count - 1, True, selected)
     return of_one.portfolio_rows(records, levels, limit, stress_bps)
 
 
-def risk_backtest(partitions: Sequence[Ask], **selected: Any) -> Iterator[dict[str, Any]]:
+def risk_backtest(partitions: Sequence[Ask], **selected: Any) -> Iterator[RiskHead | BacktestRow]:
     return of_one.backtest_rows(
         _Records(partitions, lambda count: count - WINDOW - 1, False, selected)
     )

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import sqlite3
 from functools import partial
-from typing import Any, Final
+from typing import Final
 
 from replicated_exchange.cluster.clocks.long_stops import kept_from_ns
 from replicated_exchange.cluster.machine import system
@@ -24,6 +24,7 @@ from replicated_exchange.posttrade.notifications.outbox import (
 from replicated_exchange.posttrade.notifications.settings import NotificationSettings
 from replicated_exchange.posttrade.notifications.subscriptions import HOUR_MS
 from replicated_exchange.posttrade.notifications.webhooks import Webhooks
+from replicated_exchange.posttrade.status import PartFacts
 
 SENDERS_MAX: Final = 1_000
 """Destinations of one channel with an attempt under way."""
@@ -50,15 +51,15 @@ class Dispatcher:
         self._busy: dict[str, set[str]] = {"WEBHOOK": set(), "MAIL": set(), "PUSH": set()}
         self._has_news = asyncio.Event()
         self._database_problem = self._logged = ""
-        self._counts = dict.fromkeys(("sent_total", "failures", "given_up_total"), 0)
-        self._survey: dict[str, int] = {}
+        self._counts: PartFacts = {"sent_total": 0, "failures": 0, "given_up_total": 0}
+        self._survey: PartFacts = {}
         self._surveyed_ms = 0
 
     @property
     def problem(self) -> str:
         return self._database_problem
 
-    def facts(self) -> dict[str, Any]:
+    def facts(self) -> PartFacts:
         return self._counts | self._survey | self._mailer.facts()
 
     def wake(self) -> None:
@@ -166,19 +167,23 @@ def _waiting_mails(db: sqlite3.Connection) -> set[str]:
     return {mail_id for (mail_id,) in db.execute(query)}
 
 
-def _tidy_up(now: int, db: sqlite3.Connection) -> dict[str, int]:
+def _tidy_up(now: int, db: sqlite3.Connection) -> PartFacts:
     """Delete what is too old, and count the rest."""
     first_ms = kept_from_ns(now * 10**6, FAILURES_KEPT_MS * 10**6) // 10**6
     db.execute("DELETE FROM notices WHERE has_failed AND due_ms < ?", (first_ms,))
     db.execute("DELETE FROM recent_requests WHERE time_ms < ?", (now - HOUR_MS,))
-    counted = {
-        "mail_destinations_due": "destinations WHERE due_ms IS NOT NULL AND channel = 'MAIL'",
-        "alerts": "alerts WHERE status = 'ACTIVE'",
-        "queued": "notices WHERE has_failed = 0",
-        "failed": "notices WHERE has_failed",
+
+    def count(rows: str) -> int:
+        return int(db.execute(f"SELECT count(*) FROM {rows}").fetchone()[0])
+
+    survey: PartFacts = {
+        "mail_destinations_due": count(
+            "destinations WHERE due_ms IS NOT NULL AND channel = 'MAIL'"
+        ),
+        "alerts": count("alerts WHERE status = 'ACTIVE'"),
+        "queued": count("notices WHERE has_failed = 0"),
+        "failed": count("notices WHERE has_failed"),
     }
-    query = "SELECT count(*) FROM {}".format
-    survey = {name: db.execute(query(rows)).fetchone()[0] for name, rows in counted.items()}
     survey["destinations"], survey["left_out"] = db.execute(
         "SELECT destinations, (SELECT coalesce(sum(skipped), 0) FROM destinations WHERE skipped > "
         "0) FROM totals"

@@ -17,7 +17,7 @@ import re
 import sqlite3
 from datetime import UTC
 from functools import partial
-from typing import Any, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from replicated_exchange.cluster.errors import ClientRefused
 from replicated_exchange.cluster.machine import system
@@ -39,6 +39,7 @@ from replicated_exchange.posttrade.notifications.outbox import Delivery, Outbox,
 from replicated_exchange.posttrade.notifications.settings import NotificationSettings
 from replicated_exchange.posttrade.notifications.standing import Standing
 from replicated_exchange.posttrade.notifications.subscriptions import HOUR_MS
+from replicated_exchange.posttrade.status import PartFacts
 from replicated_exchange.protocols.mail_addresses import bare_address
 
 _TOGETHER: Final = 32
@@ -94,13 +95,13 @@ class Letters:
         self._searched_ms = 0
         self._has_deleted = False
         self._database_problem = ""
-        self._counts = dict.fromkeys(("sent_total", "failures", "limited_total", "queued"), 0)
+        self._counts: PartFacts = {"sent_total": 0, "failures": 0, "limited_total": 0, "queued": 0}
 
     @property
     def problem(self) -> str:
         return self._database_problem
 
-    def facts(self) -> dict[str, Any]:
+    def facts(self) -> PartFacts:
         return self._counts | self._mailer.facts()
 
     def routes(self) -> list[PortRoute]:
@@ -219,7 +220,10 @@ class Letters:
         except Exception as error:
             bugs.report(error, f"letter {letter.id} is not sent")
             outcome = Outcome(Result.REFUSED)
-        self._counts["sent_total" if outcome.result is Result.SENT else "failures"] += 1
+        if outcome.result is Result.SENT:
+            self._counts["sent_total"] += 1
+        else:
+            self._counts["failures"] += 1
         pause_ms = min(self._settings.first_pause_ms << min(attempts, 20), _LONGEST_PAUSE_MS)
 
         def settle(db: sqlite3.Connection) -> None:

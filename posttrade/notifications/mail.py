@@ -12,7 +12,7 @@ from datetime import UTC, datetime
 from email.message import EmailMessage
 from email.policy import SMTP
 from email.utils import format_datetime
-from typing import Any, Final
+from typing import Final
 
 import aiosmtplib
 
@@ -22,6 +22,7 @@ from replicated_exchange.posttrade.notifications.messages import Type, subject_o
 from replicated_exchange.posttrade.notifications.outbox import Delivery, Outcome, Result
 from replicated_exchange.posttrade.notifications.refusals import judge, masked, without_address
 from replicated_exchange.posttrade.notifications.settings import MailSecurity, NotificationSettings
+from replicated_exchange.posttrade.status import PartFacts
 
 _CONNECTIONS: Final = 8
 _STEP_S: Final = 30.0
@@ -94,7 +95,7 @@ class Mailer:
             "unless it refuses a mistyped address, check it, and the keys notifications.mail_*"
         )
 
-    def facts(self) -> dict[str, Any]:
+    def facts(self) -> PartFacts:
         """For the /status of the consumer that sends with it."""
         return (
             {"mail_waits": 1, "alert": warning} if (warning := self.warning) else {"mail_waits": 0}

@@ -10,7 +10,7 @@ import asyncio
 import sqlite3
 from collections.abc import Callable, Sequence
 from functools import partial
-from typing import Any, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from replicated_exchange.cluster.errors import ClientRefused
 from replicated_exchange.cluster.machine import system
@@ -21,6 +21,8 @@ from replicated_exchange.posttrade.notifications.database import Database, now_m
 from replicated_exchange.posttrade.notifications.outbox import Outbox
 from replicated_exchange.posttrade.notifications.settings import NotificationSettings
 from replicated_exchange.posttrade.notifications.standing import Standing
+from replicated_exchange.posttrade.status import PartFacts
+from replicated_exchange.posttrade.surveillance.answers import RecentAlerts
 from replicated_exchange.posttrade.surveillance.merging import AskAlerts
 from replicated_exchange.posttrade.surveillance.questions import answer
 from replicated_exchange.posttrade.surveillance.writer import AlertWriter
@@ -105,7 +107,7 @@ class Announcer:
         causes = "; ".join(self._problems.values())
         return causes and f"compliance officers cannot be notified: {causes}"
 
-    def facts(self) -> dict[str, Any]:
+    def facts(self) -> PartFacts:
         return {}
 
     async def run(self) -> None:
@@ -148,7 +150,7 @@ class Announcer:
 
     async def _look(self, ask: AskAlerts) -> None:
         since_ns = system.time_ns() - RECENT_NS
-        found = await asyncio.to_thread(ask, "recent", {"from_ns": since_ns})
+        found: RecentAlerts = await asyncio.to_thread(ask, "recent", {"from_ns": since_ns})
         alerts = [Raised(*row) for row in found["alerts"]]
         if alerts := await self._database.run(lambda db: unannounced(db, alerts)):
             await self._standing.check_officers()

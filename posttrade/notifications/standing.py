@@ -27,6 +27,7 @@ from replicated_exchange.posttrade.notifications.database import Database, now_m
 from replicated_exchange.posttrade.notifications.outbox import Outbox
 from replicated_exchange.posttrade.notifications.settings import NotificationSettings
 from replicated_exchange.posttrade.notifications.watcher import Reactions
+from replicated_exchange.posttrade.status import PartFacts
 
 PATIENCE_S: Final = 8.0
 _OTHER_LOG_S: Final = 1.0
@@ -73,7 +74,7 @@ class Standing:
         self._checked_name = ""
         self.problem = ""
 
-    def facts(self) -> dict[str, Any]:
+    def facts(self) -> PartFacts:
         return {}
 
     async def run(self) -> None:

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Callable, Container, Iterable, Sequence
 from functools import cache
-from typing import Any, NamedTuple
+from typing import NamedTuple, TypedDict
 
 from replicated_exchange.oms.settlement_dates import Calendar, date_text
 from replicated_exchange.posttrade.clearing.ledger import CASH
@@ -45,6 +45,25 @@ class Break(NamedTuple):
     closed_by: str = ""
     seen_on: int = 0
     fraction: str = ""  # as in Difference
+
+
+class BreakFacts(TypedDict):
+    """A Break for a report, with its dates as text."""
+
+    source: str
+    account: str
+    asset: str
+    ours: int
+    theirs: int
+    reason: str
+    since: str
+    owner: str
+    note: str
+    closed_on: str | None
+    closed_by: str
+    fraction: str
+    difference: int
+    age: int
 
 
 class Outcome(NamedTuple):
@@ -134,18 +153,26 @@ class Breaks:
             self._put(each._replace(ours=each.ours + booked))
 
 
-def describer(calendar: Calendar, today: int) -> Callable[[Break], dict[str, Any]]:
+def describer(calendar: Calendar, today: int) -> Callable[[Break], BreakFacts]:
     """Makes the facts of breaks. The age counts the settlement days after `since`."""
     days_between = cache(calendar.days_between)
 
-    def describe(each: Break) -> dict[str, Any]:
-        facts = each._asdict()
-        del facts["seen_on"]
-        return facts | {
-            "difference": each.theirs - each.ours,
+    def describe(each: Break) -> BreakFacts:
+        return {
+            "source": each.source,
+            "account": each.account,
+            "asset": each.asset,
+            "ours": each.ours,
+            "theirs": each.theirs,
+            "reason": each.reason,
             "since": date_text(each.since),
-            "age": days_between(each.since, each.closed_on or today),
+            "owner": each.owner,
+            "note": each.note,
             "closed_on": date_text(each.closed_on) if each.closed_on else None,
+            "closed_by": each.closed_by,
+            "fraction": each.fraction,
+            "difference": each.theirs - each.ours,
+            "age": days_between(each.since, each.closed_on or today),
         }
 
     return describe

@@ -7,7 +7,7 @@ import heapq
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence
 from operator import itemgetter
-from typing import Any, Final, NamedTuple
+from typing import Any, Final, NamedTuple, TypedDict
 
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.oms.accounts.corporate_action_entitlements import ActionKind, ActionTerms
@@ -15,7 +15,13 @@ from replicated_exchange.oms.settlement_dates import date_text
 from replicated_exchange.posttrade.clearing.ledger import CASH, Code, Kind
 from replicated_exchange.posttrade.clearing.state import is_internal
 from replicated_exchange.posttrade.ledger import reading
-from replicated_exchange.posttrade.reconciliation.breaks import Breaks, describer
+from replicated_exchange.posttrade.reconciliation.breaks import (
+    Break,
+    BreakFacts,
+    Breaks,
+    Compared,
+    describer,
+)
 from replicated_exchange.posttrade.reconciliation.comparison import Key
 from replicated_exchange.posttrade.reconciliation.notes import breaks_of
 from replicated_exchange.posttrade.reports.entries import NEVER_SEQ
@@ -25,6 +31,43 @@ from replicated_exchange.posttrade.reports.sub_accounts import moved
 _NOTES: Final = "SELECT time_ns, day, content, amount FROM notes ORDER BY event_seq"
 _SETTLED: Final = (Kind.HELD, Kind.BORROWED)
 _OF_ACCOUNTS: Final = tuple(kind for kind in Kind if kind < Kind.BANK and kind != Kind.PENALTY)
+
+
+class CustodyPart(TypedDict):
+    """`notes` are the rows of _NOTES."""
+
+    symbols: list[str]
+    notes: list[list[int | str]]
+
+
+class CustodyState(TypedDict):
+    """Over the port, a Break and a Compared arrive as lists of their fields. `calendar` has the
+    holidays and the days of the weekend."""
+
+    breaks: list[Break]
+    latest: list[Compared]
+    calendar: list[list[int]]
+    first_day: int
+    today: int
+    event_seq: int
+    symbols: list[str]
+    accounts: list[str]
+
+
+class SourceFacts(TypedDict):
+    """The latest statement of a source, and the number of its `open` breaks."""
+
+    source: str
+    date: str
+    file: str
+    matched: int
+    open: int
+
+
+class BreaksHead(TypedDict):
+    total: int
+    sources: list[SourceFacts]
+    event_seq: int
 
 
 def _today(store: Store) -> int:
@@ -138,13 +181,13 @@ def _breaks_of(store: Store, other_notes: Sequence[Any]) -> Breaks:
     return breaks_of(tuple(note[1:]) for note in notes)
 
 
-def custody_part(store: Store) -> Iterator[dict[str, Any]]:
+def custody_part(store: Store) -> Iterator[CustodyPart]:
     """One item: what a further partition adds to `custody_state` and `breaks`."""
     symbols = [each.symbol for each in reading.rows_of(store.database, "prices")]
     yield {"symbols": symbols, "notes": [list(row) for row in store.rows(_NOTES)]}
 
 
-def custody_state(store: Store, other_notes: Sequence[Any] = ()) -> Iterator[dict[str, Any]]:
+def custody_state(store: Store, other_notes: Sequence[Any] = ()) -> Iterator[CustodyState]:
     """One item, from which a verb continues: the fields of each Break and of each latest Compared,
     the calendar, and the names that the ledger knows."""
     calendar, found = reading.calendar_of(store.database), _breaks_of(store, other_notes)
@@ -171,15 +214,20 @@ def breaks(
     is_closed: bool = False,
     limit: int = 0,
     other_notes: Sequence[Any] = (),
-) -> Iterator[dict[str, Any]]:
+) -> Iterator[BreaksHead | BreakFacts]:
     """First the `total` of the selected breaks and the latest statement of each of the `sources`,
     and then up to `limit` breaks."""
     describe = describer(reading.calendar_of(store.database), _today(store))
     found = _breaks_of(store, other_notes)
     counts = Counter(each.source for each in found.open())
-    sources = [
-        {"source": name, "date": date_text(each.date), "file": each.file, "matched": each.matched}
-        | {"open": counts[name]}
+    sources: list[SourceFacts] = [
+        {
+            "source": name,
+            "date": date_text(each.date),
+            "file": each.file,
+            "matched": each.matched,
+            "open": counts[name],
+        }
         for name, each in sorted(found.latest.items())
     ]
     chosen = [

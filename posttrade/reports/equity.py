@@ -11,7 +11,7 @@ from bisect import bisect_left, bisect_right
 from collections import Counter, deque
 from collections.abc import Iterator, Mapping, Sequence
 from itertools import groupby
-from typing import Any, Final
+from typing import Final, NotRequired, TypedDict
 
 from replicated_exchange.oms.accounts.paper_notes import note_and_mark
 from replicated_exchange.oms.events import BookingReason, Occasion
@@ -104,10 +104,33 @@ class _Marks:
         )
 
 
-class _Valuation:
-    """Values one account. `present` is that of `equity_history`."""
+class Present(TypedDict):
+    """A report of the account, which stands for all later times."""
 
-    def __init__(self, store: Store, name: str, present: Mapping[str, Any], marks: _Marks) -> None:
+    event_seq: int
+    time_ns: int
+    equity: int
+    marks: Mapping[str, int]
+    reference_prices: NotRequired[Mapping[str, int]]
+
+
+class EquityHistory(TypedDict):
+    """`equity` is None before the store's first balances. `capital` is the value of the cash and
+    the shares that have entered the account since the previous time, and `peaks` the highest value
+    that this sum has had meanwhile. `first_capital` is its first part. `cash_flows` are rows of
+    (index of a time, BookingReason, whether shares moved, amount)."""
+
+    equity: list[int | None]
+    capital: list[int]
+    peaks: list[int]
+    first_capital: NotRequired[int]
+    cash_flows: list[tuple[int, int, bool, int]]
+
+
+class _Valuation:
+    """Values one account."""
+
+    def __init__(self, store: Store, name: str, present: Present, marks: _Marks) -> None:
         self._store, self._name, self._marks = store, name, marks
         self._present: Mapping[str, int] = present["marks"]
         self._references: Mapping[str, int] = present.get("reference_prices", {})
@@ -208,18 +231,9 @@ def equity_history(
     *,
     is_intraday: bool,
     wants_cash_flows: bool,
-    present: Mapping[str, Any],
-) -> Iterator[dict[str, Any]]:
-    """One item, with a value for each of the ascending `times`, which are whole minutes.
-
-    `present` has the `event_seq`, `time_ns`, `equity` and `marks` of a report of the account, and
-    stands for all later times. It may have the `reference_prices` of the same instruments.
-
-    `equity` is None before the store's first balances. `capital` is the
-    value of the cash and the shares that have entered the account since the previous time, and
-    `peaks` the highest value that this sum has had meanwhile. `first_capital` is its first part.
-    `cash_flows` are rows of (index of a time, BookingReason, whether shares moved, amount).
-    """
+    present: Present,
+) -> Iterator[EquityHistory]:
+    """One item, with a value for each of the ascending `times`, which are whole minutes."""
     valuation = _Valuation(store, account, present, _Marks(store, by_minute=is_intraday))
     origin = valuation.account.origin()
     if origin is None:
@@ -259,5 +273,10 @@ def equity_history(
         for time_ns, fees in store.rows(f"{sql} GROUP BY time_ns / {_MINUTE_NS}", where.parameters):
             flows[bisect_right(times, time_ns), int(BookingReason.FEE), False] += sign * fees
     rows = [(*key, amount) for key, amount in flows.items() if amount and wants_cash_flows]
-    moved = {"capital": capital, "peaks": peaks, "first_capital": first_capital}
-    yield {"equity": equity, **moved, "cash_flows": rows}
+    yield {
+        "equity": equity,
+        "capital": capital,
+        "peaks": peaks,
+        "first_capital": first_capital,
+        "cash_flows": rows,
+    }

@@ -9,7 +9,7 @@ import heapq
 from collections.abc import Callable, Iterator, Sequence
 from itertools import islice, pairwise
 from operator import itemgetter
-from typing import Any, Final, NamedTuple
+from typing import Any, Final, NamedTuple, TypedDict
 
 from replicated_exchange.matching.types import BUY
 from replicated_exchange.oms.accounts.statement import trade_note
@@ -97,9 +97,24 @@ class Wanted(NamedTuple):
         ][:: 1 if self.is_ascending else -1]
 
 
-def old_counts(store: Store, **selection: Any) -> Iterator[dict[str, Any]]:
-    """One item: the numbers of `orders` and of `fills`. The store has them from the event
-    `first_seq` on. It may lack some from before `since_ns`, which is 0 if it lacks none."""
+class OldCounts(TypedDict):
+    """The store has the orders and fills from the event `first_seq` on. It may lack some from
+    before `since_ns`, which is 0 if it lacks none."""
+
+    orders: int
+    fills: int
+    first_seq: int
+    since_ns: int
+
+
+class OldRows(TypedDict):
+    """Each row starts with its event and its time."""
+
+    rows: list[Row]
+
+
+def old_counts(store: Store, **selection: Any) -> Iterator[OldCounts]:
+    """One item."""
     wanted, state = Wanted(**selection), store.state
     days = among("day", wanted.days(store) or [0])
     counts = {
@@ -116,11 +131,16 @@ def old_counts(store: Store, **selection: Any) -> Iterator[dict[str, Any]]:
         if opened_seq <= gap.event_seq and gap.first_event_seq < wanted.journal_seq
     ]
     since_ns = max([state.first_time_ns * starts_late, *ends])
-    yield counts | {"first_seq": state.first_event_seq, "since_ns": since_ns}
+    yield {
+        "orders": counts["orders"],
+        "fills": counts["fills"],
+        "first_seq": state.first_event_seq,
+        "since_ns": since_ns,
+    }
 
 
-def old_rows(store: Store, name: str, limit: int, **selection: Any) -> Iterator[dict[str, Any]]:
-    """One item with up to `limit` `rows` of a list. Each starts with its event and its time."""
+def old_rows(store: Store, name: str, limit: int, **selection: Any) -> Iterator[OldRows]:
+    """One item with up to `limit` rows of a list."""
     yield {"rows": list(islice(_LISTS[name](store, Wanted(**selection), limit), limit))}
 
 

@@ -8,10 +8,44 @@ from __future__ import annotations
 
 from collections import Counter, defaultdict
 from dataclasses import dataclass, field
-from typing import Any
+from typing import TypedDict
 
 from replicated_exchange.matching.types import BUY
 from replicated_exchange.oms.events import HaltLocked, OrderReleased
+
+
+class InstrumentRaces(TypedDict):
+    """A duration is None without an order."""
+
+    symbol: str
+    orders: int
+    missed: int
+    races: int
+    wait_min_us: int | None
+    wait_p50_us: int | None
+    wait_p99_us: int | None
+    wait_max_us: int | None
+    late_p50_us: int | None
+    late_p99_us: int | None
+    halts: int
+
+
+class FirmRaces(TypedDict):
+    firm: str
+    orders: int
+    missed: int
+    races: int
+    won: int
+    won_share: float | None
+    wait_p50_us: int | None
+    lag_p50_us: int | None
+    lag_p99_us: int | None
+    halts: int
+
+
+class RaceReport(TypedDict):
+    instruments: list[InstrumentRaces]
+    firms: list[FirmRaces]
 
 
 class Durations:
@@ -98,30 +132,39 @@ class Races:
             tally.won += firm == race.winner
             tally.lags.add(arrived_ns - first_ns)
 
-    def facts(self) -> dict[str, list[dict[str, Any]]]:
+    def facts(self) -> RaceReport:
         """A row for each instrument and for each firm, by name."""
         for key in list(self._open):
             self._end(key)
-        instruments = [
-            {"symbol": symbol, "orders": each.orders, "missed": each.missed, "races": each.races}
-            | _spread("wait", each.waits, min=0, p50=50, p99=99, max=100)
-            | _spread("late", each.lateness, p50=50, p99=99)
-            | {"halts": each.halts}
+        instruments: list[InstrumentRaces] = [
+            {
+                "symbol": symbol,
+                "orders": each.orders,
+                "missed": each.missed,
+                "races": each.races,
+                "wait_min_us": each.waits.percentile_us(0),
+                "wait_p50_us": each.waits.percentile_us(50),
+                "wait_p99_us": each.waits.percentile_us(99),
+                "wait_max_us": each.waits.percentile_us(100),
+                "late_p50_us": each.lateness.percentile_us(50),
+                "late_p99_us": each.lateness.percentile_us(99),
+                "halts": each.halts,
+            }
             for symbol, each in sorted(self._instruments.items())
         ]
-        firms = [
-            {"firm": firm, "orders": each.orders, "missed": each.missed, "races": each.races}
-            | {
+        firms: list[FirmRaces] = [
+            {
+                "firm": firm,
+                "orders": each.orders,
+                "missed": each.missed,
+                "races": each.races,
                 "won": each.won,
                 "won_share": round(each.won / each.races, 4) if each.races else None,
+                "wait_p50_us": each.waits.percentile_us(50),
+                "lag_p50_us": each.lags.percentile_us(50),
+                "lag_p99_us": each.lags.percentile_us(99),
+                "halts": each.halts,
             }
-            | _spread("wait", each.waits, p50=50)
-            | _spread("lag", each.lags, p50=50, p99=99)
-            | {"halts": each.halts}
             for firm, each in sorted(self._firms.items())
         ]
         return {"instruments": instruments, "firms": firms}
-
-
-def _spread(name: str, durations: Durations, **percents: int) -> dict[str, Any]:
-    return {f"{name}_{key}_us": durations.percentile_us(each) for key, each in percents.items()}

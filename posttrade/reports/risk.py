@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from itertools import islice
-from typing import Any, NamedTuple, Protocol
+from typing import Any, NamedTuple, Protocol, TypedDict
 
 from replicated_exchange.oms.events import Occasion
 from replicated_exchange.posttrade.exposure.report import (
@@ -36,6 +36,53 @@ class Day(NamedTuple):
     accounts: int
 
 
+class RiskHead(TypedDict):
+    """`date` is that of the last close, and 0 before the first one."""
+
+    date: int
+    is_counted: bool
+    history_days: int
+
+
+class PortfoliosHead(RiskHead):
+    """`totals` has the number of portfolios of each level."""
+
+    totals: dict[str, int]
+
+
+class PortfolioRow(TypedDict):
+    """exposure/report.py explains the figures."""
+
+    level: str
+    name: str
+    equity: int | None
+    long: int
+    short: int
+    net: int
+    gross: int
+    var: int | None
+    worst_loss: int | None
+    history_days: int
+    without_history: list[str]
+    backtest_days: int
+    exceedances: int
+    zone: str | None
+    estimate: int
+    stress_loss: int | None
+    basis: str
+    imported_days: int
+
+
+class BacktestRow(TypedDict):
+    """The loss of a day, and the VaR of the evening before it."""
+
+    date: int
+    gross: int
+    var: int
+    loss: int
+    is_exceeded: bool
+
+
 class Records(Protocol):
     """What the report reads: of one store, or of those of all partitions (posttrade/merged)."""
 
@@ -46,7 +93,7 @@ class Records(Protocol):
 
     def positions(self, index: int) -> Iterator[Position]: ...
     def equities(self, index: int, level: Level) -> Counter[str]: ...
-    def head(self) -> dict[str, Any]: ...
+    def head(self) -> RiskHead: ...
 
 
 class StoredRecords:
@@ -183,8 +230,7 @@ class StoredRecords:
         )
         return self._store.rows(sql)
 
-    def head(self) -> dict[str, Any]:
-        """`date` is 0 before the first close."""
+    def head(self) -> RiskHead:
         last = self.days[-1] if self.days else Day(0, 0, 0, 0)
         known = min(max(len(self._dates) - 1, 0), WINDOW)
         return {"date": last.trading_date, "is_counted": last.accounts > 0, "history_days": known}
@@ -196,7 +242,7 @@ def risk(
     limit: int = 0,
     stress_bps: int = STRESS_BPS,
     **selected: Any,
-) -> Iterator[dict[str, Any]]:
+) -> Iterator[PortfoliosHead | PortfolioRow]:
     """First the `date`, and the `totals` of the portfolios of each level. Then those portfolios,
     up to `limit` of each level, with the largest gross exposure first."""
     return portfolio_rows(StoredRecords(store, **selected), levels, limit, stress_bps)
@@ -204,15 +250,18 @@ def risk(
 
 def portfolio_rows(
     records: Records, levels: Sequence[str], limit: int, stress_bps: int
-) -> Iterator[dict[str, Any]]:
+) -> Iterator[PortfoliosHead | PortfolioRow]:
     last = len(records.days) - 1
     positions = list(records.positions(last)) if records.days else []
     grouped = {level: portfolios(positions, level) for level in map(Level, levels)}
-    yield records.head() | {"totals": {str(level): len(each) for level, each in grouped.items()}}
+    totals = {str(level): len(each) for level, each in grouped.items()}
+    head: PortfoliosHead = {**records.head(), "totals": totals}
+    yield head
     for level, by_name in grouped.items() if positions else ():
         equities = records.equities(last, level)
         for name, each in islice(by_name.items(), limit or None):
             found = records.scenarios.risk_of(each.values)
+            estimate = records.scenarios.estimate_of(each.values, found, stress_bps)
             yield {
                 "level": str(level),
                 "name": name,
@@ -228,20 +277,22 @@ def portfolio_rows(
                 "backtest_days": found.backtest.days,
                 "exceedances": found.backtest.exceedances,
                 "zone": found.backtest.zone,
-                **records.scenarios.estimate_of(each.values, found, stress_bps)._asdict(),
+                "estimate": estimate.estimate,
+                "stress_loss": estimate.stress_loss,
+                "basis": estimate.basis,
                 "imported_days": max(
                     (records.imported[s] for s, v in each.values.items() if v), default=0
                 ),
             }
 
 
-def risk_backtest(store: Store, **selected: Any) -> Iterator[dict[str, Any]]:
+def risk_backtest(store: Store, **selected: Any) -> Iterator[RiskHead | BacktestRow]:
     """First the `date`. Then each of the last 250 days that follows an evening with a VaR: that VaR
     of the selected positions as they were held, and their loss on this day."""
     return backtest_rows(StoredRecords(store, **selected))
 
 
-def backtest_rows(records: Records) -> Iterator[dict[str, Any]]:
+def backtest_rows(records: Records) -> Iterator[RiskHead | BacktestRow]:
     yield records.head()
     for day in range(max(WINDOW + 1 - records.earlier, 1), len(records.days)):
         held, scenario = Portfolio(), records.earlier + day
@@ -250,5 +301,10 @@ def backtest_rows(records: Records) -> Iterator[dict[str, Any]]:
         var = records.scenarios.var_on(held.values, scenario - 1)
         if var is not None and held.values:
             (loss,) = records.scenarios.losses(held.values, scenario, scenario + 1)
-            figures = {"gross": held.long + held.short, "var": var, "loss": loss}
-            yield {"date": records.days[day].trading_date, **figures, "is_exceeded": loss > var}
+            yield BacktestRow(
+                date=records.days[day].trading_date,
+                gross=held.long + held.short,
+                var=var,
+                loss=loss,
+                is_exceeded=loss > var,
+            )

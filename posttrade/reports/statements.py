@@ -9,7 +9,7 @@ import heapq
 from collections.abc import Iterator
 from itertools import islice
 from operator import itemgetter
-from typing import Any, Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple, TypeAlias, TypedDict
 
 from replicated_exchange.matching.types import BUY
 from replicated_exchange.oms.accounts.statement import (
@@ -201,15 +201,23 @@ def account_events(store: Store, account: str, from_ns: int) -> Iterator[Numbere
     return heapq.merge(list(rows.moves_in_gaps(from_ns)), events, key=itemgetter(0))
 
 
+class StatementPage(TypedDict):
+    """From `since_ns` on the store has all lines; with None it has none. `lines` has a list for
+    each event."""
+
+    since_ns: int | None
+    lines: list[list[Line]]
+    has_more: bool
+
+
 def statement_page(
     store: Store, account: str, from_ns: int, to_ns: int, before_seq: int, limit: int
-) -> Iterator[dict[str, Any]]:
-    """One item: `since_ns`, from which on the store has all lines (None: it has none), the `lines`
-    of each of the newest `limit` events before `before_seq`, and whether it `has_more`."""
+) -> Iterator[StatementPage]:
+    """One item with the newest `limit` events before `before_seq`."""
     rows = Account(store, account)
     origin = rows.origin()
     if origin is None or not limit:
-        yield {"since_ns": origin and origin.time_ns, "lines": [], "has_more": False}
+        yield {"since_ns": origin.time_ns if origin else None, "lines": [], "has_more": False}
         return
     following = store.one(  # the days after the cursor need not be read
         "SELECT min(time_ns) FROM days WHERE event_seq > ?", (before_seq,)

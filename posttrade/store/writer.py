@@ -6,7 +6,7 @@ import json
 from collections.abc import Mapping, Sequence
 from dataclasses import asdict
 from datetime import UTC, tzinfo
-from typing import Any, Final
+from typing import Final
 
 from replicated_exchange.cluster.gaps import Gaps
 from replicated_exchange.cluster.machine import system
@@ -17,6 +17,7 @@ from replicated_exchange.posttrade.dates import ZoneChanges
 from replicated_exchange.posttrade.missed_events import Missed
 from replicated_exchange.posttrade.restore_confirmation import LaterEvents, Takeover
 from replicated_exchange.posttrade.same_history import foreign_store
+from replicated_exchange.posttrade.status import PartFacts
 from replicated_exchange.posttrade.store import lost_rows, union_views, upkeep
 from replicated_exchange.posttrade.store import schema as tables
 from replicated_exchange.posttrade.store.connect import connect
@@ -160,10 +161,12 @@ class StoreWriter(SkippingConsumer):
         upkeep.save_state(database, state._replace(epoch=0, event_seq=missed.event_seq, carry=""))
         database.commit()
 
-    def facts(self) -> dict[str, Any]:
+    def facts(self) -> PartFacts:
         alert, until_s = self._alert
-        alerts = {"alert": alert} if alert and system.monotonic() < until_s else {}
-        return {"first_event_seq": self._state.first_event_seq, **alerts}
+        facts: PartFacts = {"first_event_seq": self._state.first_event_seq}
+        if alert and system.monotonic() < until_s:
+            facts["alert"] = alert
+        return facts
 
     def check(self) -> None:
         self._begin()[0].commit()

@@ -2,11 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable
 from datetime import datetime, tzinfo
-from typing import Any, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from replicated_exchange.oms.price import format_amount
+from replicated_exchange.posttrade.surveillance.answers import (
+    AlertDetails,
+    AlertSummary,
+    Evidence,
+    Metrics,
+)
 
 VERSION: Final = 2
 """Of the rules. A change that gives other alerts for the same events needs the next one."""
@@ -31,6 +37,20 @@ class Step(NamedTuple):
     amount: int = 0
     note: str = ""
 
+    def as_evidence(self) -> Evidence:
+        return {
+            "event_seq": self.event_seq,
+            "time_ns": self.time_ns,
+            "what": self.what,
+            "account": self.account,
+            "order_id": self.order_id,
+            "side": self.side,
+            "quantity": self.quantity,
+            "price": self.price,
+            "amount": self.amount,
+            "note": self.note,
+        }
+
 
 class Finding(NamedTuple):
     """`anchor` is the number of an event that belongs to this finding alone among those of its
@@ -40,7 +60,7 @@ class Finding(NamedTuple):
     anchor: int
     symbol: str
     summary: str
-    metrics: dict[str, int | float | str]
+    metrics: Metrics
     steps: list[Step]
     until: tuple[int, int] = (0, 0)
 
@@ -57,11 +77,20 @@ class Alert(NamedTuple):
     symbol: str
     accounts: list[str]
     summary: str
-    details: dict[str, Any]
+    details: AlertDetails
     raised_seq: int
 
-    def as_summary(self) -> dict[str, Any]:
-        return dict(zip(self._fields[:-2], self, strict=False))
+    def as_summary(self) -> AlertSummary:
+        return {
+            "id": self.id,
+            "rule": self.rule,
+            "event_seq": self.event_seq,
+            "start_ns": self.start_ns,
+            "time_ns": self.time_ns,
+            "symbol": self.symbol,
+            "accounts": self.accounts,
+            "summary": self.summary,
+        }
 
 
 def in_order(steps: Iterable[Step]) -> list[Step]:
@@ -83,10 +112,10 @@ def percent(part: int, whole: int) -> float:
     return round(100 * part / whole, 1) if whole else 0.0
 
 
-def shown_metrics(alert: Mapping[str, Any], zone: tzinfo) -> dict[str, Any]:
+def shown_metrics(alert: AlertDetails, zone: tzinfo) -> Metrics:
     """The metrics for people. One whose name ends with `_time_ns` becomes a local time."""
     return dict(
-        (name.removesuffix("_ns"), datetime.fromtimestamp(value // 10**9, zone).isoformat())
+        (name.removesuffix("_ns"), datetime.fromtimestamp(int(value) // 10**9, zone).isoformat())
         if name.endswith("_time_ns")
         else (name, value)
         for name, value in alert["metrics"].items()

@@ -10,9 +10,10 @@ from array import array
 from bisect import bisect_left, insort
 from collections.abc import Sequence
 from contextlib import suppress
-from typing import Any, Final
+from typing import Final
 
 from replicated_exchange import native
+from replicated_exchange.posttrade.surveillance.answers import BookLevels, Picture
 from replicated_exchange.posttrade.surveillance.parameters import SECOND_NS
 
 LEVELS_SHOWN: Final = 10
@@ -76,7 +77,7 @@ class Book:
             del self.journal[: (self.entries - count) * _WIDTH]
             self.is_cut = True
 
-    def picture(self, first: tuple[int, int], last: tuple[int, int]) -> dict[str, Any]:
+    def picture(self, first: tuple[int, int], last: tuple[int, int]) -> Picture:
         """The books before the `first` and after the `last` event, each given with its time, and
         the quotes and trades between them. If the journal does not reach back far enough, a book is
         the oldest known one, and has that event and time."""
@@ -153,7 +154,7 @@ class Book:
         return past
 
 
-def _described(values: Sequence[int], event_seq: int, time_ns: int) -> dict[str, Any]:
+def _described(values: Sequence[int], event_seq: int, time_ns: int) -> BookLevels:
     levels = list(zip(values[-2::-2], values[::-2], strict=True))
     bids = [[key, shares] for key, shares in levels if key > 0]
     asks = [[-key, shares] for key, shares in levels if key <= 0]

@@ -7,8 +7,8 @@ Such a step stays in the history with its problem, and changes nothing.
 from __future__ import annotations
 
 import sqlite3
-from collections.abc import Iterable, Mapping
-from typing import Any, Final, NamedTuple
+from collections.abc import Iterable
+from typing import Final, NamedTuple
 
 from replicated_exchange.cluster.reader import ReadBatch
 from replicated_exchange.native.events import batches_with, of_kinds
@@ -16,7 +16,6 @@ from replicated_exchange.oms.commands import CommandKind
 from replicated_exchange.oms.events import (
     CaseWorked,
     ChangeEnded,
-    Event,
     EventKind,
     KycStateSet,
     OperatorActed,
@@ -27,6 +26,8 @@ from replicated_exchange.oms.events.kyc import KycState
 from replicated_exchange.oms.events.table import decode
 from replicated_exchange.oms.operators.cases import CaseStep
 from replicated_exchange.oms.operators.surveillance import CLOSE, RELATED
+from replicated_exchange.oms.wire import EventRecord
+from replicated_exchange.posttrade.surveillance.answers import AlertSummary, HistoryEntry
 
 KINDS: Final = frozenset(
     int(kind)
@@ -148,12 +149,15 @@ def record(db: sqlite3.Connection, batches: Iterable[ReadBatch]) -> bool:
 _NOBODY: Final = OperatorActed(EventKind.OPERATOR_ACTED, "", "", "", (0,))
 
 
-def _work_of(event_seq: int, time_ns: int, event: Event) -> Work | None:
-    match event:
-        case CaseWorked(step=step, alert=alert, value=value, text=text, operator=by) if alert:
-            return Work(event_seq, time_ns, alert, step, value, text, by)
-        case SurveillanceNoted(subject=alert, text=text, operator=by) if event.topic == CLOSE:
-            return Work(event_seq, time_ns, alert, CaseStep.CLOSE, "", text, by)
+def _work_of(event_seq: int, time_ns: int, event: EventRecord) -> Work | None:
+    if isinstance(event, CaseWorked) and event.alert:
+        return Work(
+            event_seq, time_ns, event.alert, event.step, event.value, event.text, event.operator
+        )
+    if isinstance(event, SurveillanceNoted) and event.topic == CLOSE:
+        return Work(
+            event_seq, time_ns, event.subject, CaseStep.CLOSE, "", event.text, event.operator
+        )
     return None
 
 
@@ -164,7 +168,7 @@ def _add_step(db: sqlite3.Connection, work: Work) -> None:
 
 
 def _changes_of(
-    event_seq: int, time_ns: int, event: Event, acted: OperatorActed
+    event_seq: int, time_ns: int, event: EventRecord, acted: OperatorActed
 ) -> list[_AccountChange]:
     if isinstance(event, SurveillanceNoted) and event.topic == RELATED:
         facts = RELATED, f"{event.subject}: {event.text}", acted.reason, event.operator
@@ -182,10 +186,8 @@ def _changes_of(
 
 # --- reading --------------------------------------------------------------------------------------
 
-_ENTRY: Final = ("event_seq", "time_ns", "step", "value", "text", "by", "approved_by", "account")
 
-
-def history_of(db: sqlite3.Connection, alert: Mapping[str, Any]) -> list[dict[str, Any]]:
+def history_of(db: sqlite3.Connection, alert: AlertSummary) -> list[HistoryEntry]:
     """The steps of a case, and the changes of its accounts since the pattern started."""
     columns = "event_seq, time_ns, step, value, text, operator"
     steps = f"SELECT {columns}, '', '', problem FROM steps WHERE alert = ?"
@@ -194,14 +196,26 @@ def history_of(db: sqlite3.Connection, alert: Mapping[str, Any]) -> list[dict[st
     for account in alert["accounts"]:
         for row in db.execute(f"{changes} AND time_ns >= ?", (account, alert["start_ns"])):
             rows.setdefault(row[0], row)  # a group may name several of the accounts
-    entries = (dict(zip((*_ENTRY, "problem"), rows[seq], strict=True)) for seq in sorted(rows))
-    return [
-        {name: value or None for name, value in entry.items()} | {"summary": _summary(**entry)}
-        for entry in entries
-    ]
+    return [_entry_of(rows[event_seq]) for event_seq in sorted(rows)]
 
 
-def _summary(step: str, value: str, account: str, **_: Any) -> str:
+def _entry_of(row: tuple[int, int, str, str, str, str, str, str, str]) -> HistoryEntry:
+    event_seq, time_ns, step, value, text, operator, approver, account, problem = row
+    return {
+        "event_seq": event_seq,
+        "time_ns": time_ns,
+        "step": step,
+        "value": value or None,
+        "text": text or None,
+        "by": operator or None,
+        "approved_by": approver or None,
+        "account": account or None,
+        "problem": problem or None,
+        "summary": _summary(step, value, account),
+    }
+
+
+def _summary(step: str, value: str, account: str) -> str:
     return {
         CaseStep.TAKE: "took the case",
         CaseStep.ASSIGN: f"assigned the case to {value}" if value else "removed the owner",

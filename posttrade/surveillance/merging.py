@@ -12,13 +12,20 @@ from typing import Any, TypeAlias
 from zoneinfo import ZoneInfo
 
 from replicated_exchange.cluster.gaps import shard_among
-from replicated_exchange.oms.commands import Command, CommandKind
+from replicated_exchange.oms import wire
+from replicated_exchange.oms.commands import Command, CommandKind, NoteSurveillance, WorkCase
 from replicated_exchange.oms.operators.surveillance import CLOSE
 from replicated_exchange.posttrade.surveillance import case_files
+from replicated_exchange.posttrade.surveillance.answers import (
+    AlertExport,
+    AlertList,
+    AlertPage,
+    SettingsAnswer,
+)
 
-Facts: TypeAlias = dict[str, Any]
-AskAlerts: TypeAlias = Callable[[str, Mapping[str, Any]], Facts]
-"""Asks one partition a question of questions.py."""
+AskAlerts: TypeAlias = Callable[[str, Mapping[str, object]], Any]
+"""Asks one partition a question of questions.py. The question decides the type of the answer, so
+the caller names it (answers.py)."""
 
 
 def partition_of_alert(alert_id: str, count: int) -> int:
@@ -30,12 +37,15 @@ def partition_of_alert(alert_id: str, count: int) -> int:
 
 def partitions_of_command(command: Command, count: int) -> Sequence[int]:
     """Where a WorkCase or a NoteSurveillance belongs. Every partition needs the settings."""
-    if command[0] == CommandKind.WORK_CASE or command[1] == CLOSE:
-        return [partition_of_alert(command[2], count)]
+    if command[0] == CommandKind.WORK_CASE:
+        return [partition_of_alert(wire.read(WorkCase, command).alert, count)]
+    note = wire.read(NoteSurveillance, command)
+    if note.topic == CLOSE:
+        return [partition_of_alert(note.subject, count)]
     return range(count)
 
 
-def merged(partitions: Sequence[AskAlerts], question: str, values: Mapping[str, Any]) -> Facts:
+def merged(partitions: Sequence[AskAlerts], question: str, values: Mapping[str, Any]) -> Any:
     """Raises as the `partitions` do. The settings are those of home, and `differing` lists the
     partitions that have others."""
     if "id" in values:
@@ -44,42 +54,49 @@ def merged(partitions: Sequence[AskAlerts], question: str, values: Mapping[str, 
         return _list(partitions, values)
     if question == "export":
         return _export(partitions, values)
-    answers = [ask(question, values) for ask in partitions]
-    own = [each | {"event_seq": 0} for each in answers]
-    return answers[0] | {"differing": [n for n, each in enumerate(own) if each != own[0]]}
+    return _settings([ask(question, values) for ask in partitions])
 
 
-def _joined(pages: Sequence[Facts], most: int | None = None) -> Facts:
+def _settings(answers: Sequence[SettingsAnswer]) -> SettingsAnswer:
+    # Each partition numbers its own events, so that number is no difference.
+    own = [{**each, "event_seq": 0} for each in answers]
+    differing = [number for number, each in enumerate(own) if each != own[0]]
+    return {**answers[0], "differing": differing}
+
+
+def _joined(pages: Sequence[AlertList], most: int | None = None) -> AlertList:
     alerts = heapq.merge(
         *(each["alerts"] for each in pages), key=itemgetter("time_ns"), reverse=True
     )
-    return pages[0] | {
-        **{name: sum(each[name] for each in pages) for name in ("total", "open")},
+    return {
+        **pages[0],
+        "total": sum(each["total"] for each in pages),
+        "open": sum(each["open"] for each in pages),
         "alerts": list(islice(alerts, most)),
         "gaps": [gap for each in pages for gap in each["gaps"]],
     }
 
 
-def _list(partitions: Sequence[AskAlerts], values: Mapping[str, Any]) -> Facts:
+def _list(partitions: Sequence[AskAlerts], values: Mapping[str, Any]) -> AlertPage:
     """The cursor is those of the partitions, with commas between them."""
     before = values.get("before", "")
     cursors = before.split(",") if before else [""] * len(partitions)
     if len(cursors) != len(partitions):
         raise ValueError(f"`before` cannot be {before!r}: give the `next` of the previous page")
-    pages = [
+    pages: list[AlertPage] = [
         ask("list", {**values, "before": at}) for ask, at in zip(partitions, cursors, strict=True)
     ]
     found = _joined(pages, values.get("limit", 100))
     for alert in found["alerts"]:
-        cursors[partition_of_alert(alert["id"], len(partitions))] = "{event_seq}.{id}".format(
-            **alert
-        )
+        partition = partition_of_alert(alert["id"], len(partitions))
+        cursors[partition] = f"{alert['event_seq']}.{alert['id']}"
     is_cut = len(found["alerts"]) < sum(len(each["alerts"]) for each in pages)
-    return found | {"next": ",".join(cursors) if is_cut or any(p["next"] for p in pages) else ""}
+    has_more = is_cut or any(each["next"] for each in pages)
+    return {**found, "next": ",".join(cursors) if has_more else ""}
 
 
-def _export(partitions: Sequence[AskAlerts], values: Mapping[str, Any]) -> Facts:
-    files = [ask("export", {**values, "format": "json"}) for ask in partitions]
-    found = _joined([json.loads(each["text"]) for each in files])
+def _export(partitions: Sequence[AskAlerts], values: Mapping[str, Any]) -> AlertExport:
+    files: list[AlertExport] = [ask("export", {**values, "format": "json"}) for ask in partitions]
+    found = _joined([json.loads(each["text"] or "") for each in files])
     text = case_files.list_file(found, values["format"], ZoneInfo(values.get("zone", "UTC")))
-    return files[0] | {"text": text, "total": found["total"], "gaps": found["gaps"]}
+    return {**files[0], "text": text, "total": found["total"], "gaps": found["gaps"]}

@@ -8,10 +8,11 @@ from __future__ import annotations
 from collections.abc import Iterable
 from contextlib import suppress
 from dataclasses import dataclass, field
-from typing import Any, Final
+from typing import Final
 
 from replicated_exchange.oms.commands import CommandKind, NoteSurveillance
 from replicated_exchange.oms.operators.surveillance import OMNIBUS, PARAMETER, RELATED, problem_of
+from replicated_exchange.posttrade.surveillance.answers import SettingsFacts
 from replicated_exchange.posttrade.surveillance.parameters import RULES, Parameters
 
 MANY_CLIENTS: Final = ""
@@ -69,7 +70,7 @@ class Settings:
         parties = {account: f"group of {min(group)}" for account, group in members.items()}
         return parties | dict.fromkeys(self.omnibus, MANY_CLIENTS)
 
-    def as_json(self) -> dict[str, Any]:
+    def as_json(self) -> SettingsFacts:
         return {
             "parameters": {rule: getattr(self.parameters, rule)._asdict() for rule in RULES},
             "related": dict(sorted(self.related.items())),
@@ -77,7 +78,7 @@ class Settings:
         }
 
     @classmethod
-    def from_json(cls, facts: dict[str, Any]) -> Settings:
+    def from_json(cls, facts: SettingsFacts) -> Settings:
         settings = cls(related=dict(facts["related"]), omnibus=set(facts["omnibus"]))
         for rule, values in facts["parameters"].items():
             for name, value in values.items():

@@ -25,6 +25,19 @@ from replicated_exchange.oms.operators.surveillance import CLOSE
 from replicated_exchange.posttrade.consumer import Unavailable
 from replicated_exchange.posttrade.missed_events import marks_in
 from replicated_exchange.posttrade.surveillance import case_files, cases
+from replicated_exchange.posttrade.surveillance.answers import (
+    AlertCase,
+    AlertDetails,
+    AlertExport,
+    AlertList,
+    AlertPage,
+    AlertQuestion,
+    AlertRow,
+    Closing,
+    RecentAlerts,
+    ShownAlert,
+    StepOutcome,
+)
 from replicated_exchange.posttrade.surveillance.database import MIGRATIONS, explained, prepare_cases
 from replicated_exchange.posttrade.surveillance.notes import Settings
 from replicated_exchange.posttrade.surveillance.parameters import RULES
@@ -47,7 +60,6 @@ _ROWS: Final = (
     f"SELECT {', '.join(f'a.{name}' for name in _FIELDS)}, s.owner, "
     f"c.operator, c.time_ns, c.text, c.event_seq, nullif(c.value, '') {_CASES}"
 )
-_CLOSING: Final = ("by", "time_ns", "reason", "event_seq", "outcome")
 _FILTERS: Final = {
     "rule": "a.rule = ?",
     "symbol": "a.symbol = ?",
@@ -76,11 +88,12 @@ class NoAlerts(Unavailable):
     """The post-trade process has not created the file yet, or does so on another machine."""
 
 
-def answer(path: Path, question: str, values: Mapping[str, Any]) -> dict[str, Any]:
-    """Answer from one moment of the file. This blocks. Raises Unavailable, and ValueError for a
-    wrong value."""
-    _check(question, values)
-    at_least, give_up_s = values.get("at_least", 0), system.monotonic() + CATCH_UP_S
+def answer(path: Path, question: str, values: Mapping[str, object]) -> Any:
+    """Answer from one moment of the file, with the type that answers.py has for the question. This
+    blocks. Raises Unavailable, and ValueError for a wrong value."""
+    asked = _checked(question, values)
+    at_least = asked.get("at_least", 0)
+    give_up_s = system.monotonic() + CATCH_UP_S
     missing = NoAlerts(f"{path} does not exist yet: the post-trade process creates it")
     if not path.exists():
         raise missing
@@ -92,11 +105,12 @@ def answer(path: Path, question: str, values: Mapping[str, Any]) -> dict[str, An
                 prepare_cases(db, "temp")
             (event_seq,) = db.execute("SELECT event_seq FROM progress").fetchone()
             if event_seq >= at_least or system.monotonic() >= give_up_s:
-                return {"event_seq": event_seq, **_QUESTIONS[question](db, values)}
+                return {"event_seq": event_seq, **_QUESTIONS[question](db, asked)}
         system.sleep(_POLL_S)
 
 
-def _check(question: str, values: Mapping[str, Any]) -> None:
+def _checked(question: str, values: Any) -> AlertQuestion:
+    """`values` is a JSON object, which may have come over the port."""
     if question not in _TYPES:
         raise ValueError(f"there is no query {question!r}: use one of {', '.join(_TYPES)}")
     types = _TYPES[question] | {"at_least": int}
@@ -109,6 +123,8 @@ def _check(question: str, values: Mapping[str, Any]) -> None:
             raise ValueError(f"{name} must be one line of text")
         if types[name] is bool and type(value) is not bool:
             raise ValueError(f"{name} must be true or false")
+    asked: AlertQuestion = values
+    return asked
 
 
 def count_open(db: sqlite3.Connection) -> int:
@@ -121,14 +137,10 @@ def count_open(db: sqlite3.Connection) -> int:
     return int(db.execute(f"SELECT (SELECT count(*) FROM alerts) - ({closed})").fetchone()[0])
 
 
-def _list(
-    db: sqlite3.Connection, values: Mapping[str, Any], most: int = PAGE_MAX
-) -> dict[str, Any]:
-    status, limit, outcomes = (
-        values.get("status", ""),
-        values.get("limit", 100),
-        (*OUTCOMES, NO_OUTCOME),
-    )
+def _list(db: sqlite3.Connection, values: AlertQuestion, most: int = PAGE_MAX) -> AlertPage:
+    status = values.get("status", "")
+    limit = values.get("limit", 100)
+    outcomes = (*OUTCOMES, NO_OUTCOME)
     if status not in _OF_STATUS:
         raise ValueError(f"the status cannot be {status!r}: choose open or closed")
     if values.get("rule", "") not in ("", *RULES):
@@ -139,7 +151,7 @@ def _list(
         raise ValueError(f"the limit cannot be {limit}: a page has 1 to {most:,} alerts")
     given = [name for name in _FILTERS if values.get(name)]
     where = " AND ".join([_OF_STATUS[status], *(_FILTERS[name] for name in given)])
-    arguments = [values[name] for name in given]
+    arguments = [values.get(name) for name in given]
     (total,) = db.execute(f"SELECT count(*) {_CASES} WHERE {where}", arguments).fetchone()
     rows = db.execute(
         f"{_ROWS} WHERE {where} AND (a.event_seq, a.id) < (?, ?) "
@@ -149,8 +161,13 @@ def _list(
     alerts = [_summary(row) for row in rows[:limit]]
     following = f"{alerts[-1]['event_seq']}.{alerts[-1]['id']}" if len(rows) > limit else ""
     gaps = marks_in(db, values.get("from_ns", 0), values.get("to_ns") or _LARGEST)
-    counts = {"total": total, "open": count_open(db), "next": following}
-    return counts | {"alerts": alerts, "gaps": [each._asdict() for each in gaps]}
+    return {
+        "total": total,
+        "open": count_open(db),
+        "next": following,
+        "alerts": alerts,
+        "gaps": [each.facts() for each in gaps],
+    }
 
 
 def _place_of(cursor: str) -> tuple[int, str]:
@@ -162,34 +179,48 @@ def _place_of(cursor: str) -> tuple[int, str]:
     return int(number), alert_id
 
 
-def _summary(row: tuple[Any, ...]) -> dict[str, Any]:
-    alert = dict(zip(_FIELDS, row, strict=False))
-    owner, *closing = row[len(_FIELDS) :]
-    closed = dict(zip(_CLOSING, closing, strict=True))
-    is_closed = closed["event_seq"] is not None
-    return alert | {
-        "accounts": json.loads(alert["accounts"]),
-        "status": "closed" if is_closed else "open",
+def _summary(row: tuple[Any, ...]) -> AlertRow:
+    """`row` has the columns of _ROWS."""
+    alert_id, rule, event_seq, start_ns, time_ns, symbol, accounts, summary = row[: len(_FIELDS)]
+    owner, closer, closed_ns, reason, closing_seq, outcome = row[len(_FIELDS) :]
+    closed = None
+    if closing_seq is not None:
+        closed = Closing(
+            by=closer, time_ns=closed_ns, reason=reason, event_seq=closing_seq, outcome=outcome
+        )
+    return {
+        "id": alert_id,
+        "rule": rule,
+        "event_seq": event_seq,
+        "start_ns": start_ns,
+        "time_ns": time_ns,
+        "symbol": symbol,
+        "accounts": json.loads(accounts),
+        "summary": summary,
+        "status": "closed" if closed else "open",
         "owner": owner or None,
-        "closed": closed if is_closed else None,
+        "closed": closed,
     }
 
 
-def _show(db: sqlite3.Connection, values: Mapping[str, Any]) -> dict[str, Any]:
+def _show(db: sqlite3.Connection, values: AlertQuestion) -> ShownAlert:
     key = (values.get("id", ""),)
     if (row := db.execute(f"{_ROWS} WHERE a.id = ?", key).fetchone()) is None:
         return {"alert": None}
-    (details,) = db.execute("SELECT details FROM alerts WHERE id = ?", key).fetchone()
-    alert = _summary(row) | json.loads(zlib.decompress(details))
-    return {"alert": alert | {"history": cases.history_of(db, alert)}}
+    (packed,) = db.execute("SELECT details FROM alerts WHERE id = ?", key).fetchone()
+    details: AlertDetails = json.loads(zlib.decompress(packed))
+    alert = _summary(row)
+    case: AlertCase = {**alert, **details, "history": cases.history_of(db, alert)}
+    return {"alert": case}
 
 
-def _step(db: sqlite3.Connection, values: Mapping[str, Any]) -> dict[str, Any]:
-    """What has become of a step since the event `after`, or else what would become of it now.
-    `is_done`: the case has it."""
-    alert, step, value, text, operator = (
-        values.get(name, "") for name in ("id", "step", "value", "text", "operator")
-    )
+def _step(db: sqlite3.Connection, values: AlertQuestion) -> StepOutcome:
+    """What has become of a step since the event `after`, or else what would become of it now."""
+    alert = values.get("id", "")
+    step = values.get("step", "")
+    value = values.get("value", "")
+    text = values.get("text", "")
+    operator = values.get("operator", "")
     if problem := problem_of(step, alert, value, text):
         raise ValueError(problem)
     if (row := db.execute(f"{_ROWS} WHERE a.id = ?", (alert,)).fetchone()) is None:
@@ -204,9 +235,9 @@ def _step(db: sqlite3.Connection, values: Mapping[str, Any]) -> dict[str, Any]:
     return {"alert": _summary(row), "problem": problem, "is_done": not (case or problem)}
 
 
-def _export(db: sqlite3.Connection, values: Mapping[str, Any]) -> dict[str, Any]:
+def _export(db: sqlite3.Connection, values: AlertQuestion) -> AlertExport:
     """The case `id`, or else all selected alerts. `text` is None for an unknown alert."""
-    if (file_format := values.get("format")) not in FORMATS:
+    if (file_format := values.get("format", "")) not in FORMATS:
         raise ValueError(f"the format of an export is {' or '.join(FORMATS)}")
     try:
         zone = ZoneInfo(values.get("zone", "UTC"))
@@ -214,18 +245,27 @@ def _export(db: sqlite3.Connection, values: Mapping[str, Any]) -> dict[str, Any]
         raise ValueError(f"there is no time zone {values['zone']!r}") from error
     if values.get("id"):
         alert = _show(db, values)["alert"]
-        return {"text": alert and case_files.case_file(alert, file_format, zone), "gaps": []}
+        return {
+            "text": case_files.case_file(alert, file_format, zone) if alert else None,
+            "gaps": [],
+        }
     found = _list(db, {**values, "limit": EXPORT_MAX}, EXPORT_MAX)
-    if found.pop("next"):
+    if found["next"]:
         raise ValueError(
             f"{found['total']:,} alerts are selected, and a file has at most {EXPORT_MAX:,}: "
             "select a shorter period"
         )
-    text = case_files.list_file(found, file_format, zone)
+    whole: AlertList = {
+        "total": found["total"],
+        "open": found["open"],
+        "alerts": found["alerts"],
+        "gaps": found["gaps"],
+    }
+    text = case_files.list_file(whole, file_format, zone)
     return {"text": text, "total": found["total"], "gaps": found["gaps"]}
 
 
-def _recent(db: sqlite3.Connection, values: Mapping[str, Any]) -> dict[str, Any]:
+def _recent(db: sqlite3.Connection, values: AlertQuestion) -> RecentAlerts:
     """For notifications: each alert since `from_ns`, and whether it is open."""
     columns = "a.id, a.rule, a.raised_seq, a.time_ns, s.closing_seq IS NULL"
     rows = db.execute(
@@ -242,7 +282,9 @@ def settings_before(db: sqlite3.Connection, event_seq: int = _LARGEST) -> Settin
     return settings
 
 
-_QUESTIONS: Final[dict[str, Callable[[sqlite3.Connection, Mapping[str, Any]], dict[str, Any]]]] = {
+_QUESTIONS: Final[
+    dict[str, Callable[[sqlite3.Connection, AlertQuestion], Mapping[str, object]]]
+] = {
     "list": _list,
     "show": _show,
     "step": _step,

@@ -12,12 +12,13 @@ from replicated_exchange.posttrade.surveillance.alerts import (
     Finding,
     in_order,
 )
+from replicated_exchange.posttrade.surveillance.answers import AlertDetails, Picture
 from replicated_exchange.posttrade.surveillance.memory import Memory
 from replicated_exchange.posttrade.surveillance.parameters import SECOND_NS
 from replicated_exchange.posttrade.surveillance.rules import habits
 from replicated_exchange.posttrade.surveillance.rules.habits import Hint
 
-_NO_PICTURE: Final = {"book_before": None, "book_after": None, "quotes": (), "trades": ()}
+_NO_PICTURE: Final[Picture] = {"book_before": None, "book_after": None, "quotes": (), "trades": ()}
 
 
 class Reporter:
@@ -63,12 +64,15 @@ class Reporter:
         rule, anchor, symbol, summary, metrics, steps, until = finding
         steps = in_order(steps)
         first, last = steps[0][:2], max(steps[-1][:2], until)
-        details = {
+        picture = (
+            self.memory.instrument(symbol).book.picture(first, last) if symbol else _NO_PICTURE
+        )
+        details: AlertDetails = {
             "version": VERSION,
             "parameters": self.rules.of(rule),
             "metrics": metrics,
-            "evidence": [step._asdict() for step in steps],
-            **(self.memory.instrument(symbol).book.picture(first, last) if symbol else _NO_PICTURE),
+            "evidence": [step.as_evidence() for step in steps],
+            **picture,
         }
         accounts = sorted({step.account for step in steps if step.note not in UNSUSPECTED})
         head = f"{rule}-{anchor}", rule, last[0], first[1], last[1], symbol, accounts, summary

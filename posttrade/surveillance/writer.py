@@ -20,6 +20,7 @@ from replicated_exchange.cluster.storage.database import open_database
 from replicated_exchange.oms.state.snapshots.snapshot import without_collector
 from replicated_exchange.posttrade.consumer import SkippingConsumer, Unavailable
 from replicated_exchange.posttrade.missed_events import Missed, prepare_marks
+from replicated_exchange.posttrade.status import PartFacts
 from replicated_exchange.posttrade.surveillance import cases, checkpoints, questions
 from replicated_exchange.posttrade.surveillance.database import (
     BY_ACCOUNTS,
@@ -67,7 +68,7 @@ class AlertWriter(SkippingConsumer):
         self._cursor = self._saved = Position()
         self._exchange_id = ""
         self._due_s = 0.0
-        self._facts: dict[str, Any] = {}
+        self._facts: PartFacts = {}
 
     def open(self) -> Position | None:
         make_folder(self.path.parent)
@@ -183,7 +184,7 @@ class AlertWriter(SkippingConsumer):
             with explained(self.path), db:
                 self._checkpoint(db, monitor.memory)
 
-    def facts(self) -> dict[str, Any]:
+    def facts(self) -> PartFacts:
         return self._facts
 
     def _checkpoint(self, db: sqlite3.Connection, memory: Memory) -> None:
