@@ -53,3 +53,10 @@ class OuchSessionFacts(SessionFacts):
     backlog: int
     holder: str
     last_rejection: str
+
+
+class WebSessionFacts(SessionFacts):
+    """The web session of an account. Its `peer` is the number of its streams."""
+
+    session: str
+    orders: int

@@ -18,7 +18,7 @@ from datetime import UTC, datetime
 from functools import lru_cache
 from itertools import count, pairwise
 from pathlib import Path
-from typing import Annotated, Any, Final
+from typing import Annotated, Final, NotRequired, TypedDict
 
 import msgspec
 from msgspec import Meta
@@ -180,13 +180,38 @@ def _append(path: Path, data: bytes) -> None:
         os.close(descriptor)
 
 
-def read(
-    data: Path, start: str, end: str, on_damage: Callable[[str], None]
-) -> Iterator[dict[str, Any]]:
+class ReadLine(TypedDict):
+    """A decoded access_log.Line, which leaves out the fields that have their defaults."""
+
+    v: int
+    time: str
+    process: str
+    event: str
+    user: str | None
+    address: NotRequired[str]
+    method: NotRequired[str]
+    route: NotRequired[str]
+    path: NotRequired[str]
+    status: NotRequired[int]
+    code: NotRequired[int]
+    order: NotRequired[str]
+    duration_us: NotRequired[int]
+    role: NotRequired[str]
+    account: NotRequired[str]
+    key: NotRequired[str]
+    claimed: NotRequired[str]
+    action: NotRequired[str]
+    close_code: NotRequired[int]
+    aborted: NotRequired[bool]
+    count: NotRequired[int]
+    file: NotRequired[str]
+
+
+def read(data: Path, start: str, end: str, on_damage: Callable[[str], None]) -> Iterator[ReadLine]:
     """The lines of all processes from one `moment` until before another, by time. `on_damage` gets
     a sentence for each file that is not whole. Raises OSError for a folder that cannot be read."""
 
-    def of_series(folder: Path, series: str) -> Iterator[dict[str, Any]]:
+    def of_series(folder: Path, series: str) -> Iterator[ReadLine]:
         for path, following in pairwise([*_files(folder, series), None]):
             assert path is not None, "only the last item is None"
             is_over = following is not None and _stamp_of(following) < _stamp(start)
@@ -202,7 +227,7 @@ def read(
 
 def _lines(
     path: Path, start: bytes, end: bytes, on_damage: Callable[[str], None]
-) -> Iterator[dict[str, Any]]:
+) -> Iterator[ReadLine]:
     damaged = 0
     path = path if path.exists() else _packed(path)  # it has just been compressed
     try:

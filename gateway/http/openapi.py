@@ -7,7 +7,7 @@ from collections import deque
 from collections.abc import Sequence
 from functools import cache
 from http import HTTPStatus
-from typing import Any, Final
+from typing import Any, Final, NotRequired, TypeAlias, TypedDict
 
 import msgspec
 
@@ -43,13 +43,63 @@ _SCHEMES: Final = {
 _built: Final = deque[tuple[object, msgspec.Raw]](maxlen=8)
 """The latest definitions, which all gateways of a process with the same routes share."""
 
+Schema: TypeAlias = dict[str, Any]
+"""A JSON Schema, as msgspec makes it."""
 
-def openapi(title: str, routes: Sequence[Route]) -> dict[str, Any]:
+
+class _Link(TypedDict):
+    operationId: str
+    parameters: dict[str, str]
+
+
+_Content: TypeAlias = dict[str, dict[str, Schema]]
+"""By media type: the key "schema", unless the body is a file."""
+
+
+class _Response(TypedDict):
+    description: str
+    content: NotRequired[_Content]
+    links: NotRequired[dict[str, _Link]]
+
+
+_Parameter = TypedDict("_Parameter", {"name": str, "in": str, "required": bool, "schema": Schema})
+
+
+class _RequestBody(TypedDict):
+    required: bool
+    content: _Content
+
+
+class _Operation(TypedDict):
+    summary: str
+    tags: list[str]
+    operationId: str
+    responses: dict[str, _Response]
+    parameters: NotRequired[list[_Parameter]]
+    requestBody: NotRequired[_RequestBody]
+    security: NotRequired[list[dict[str, list[str]]]]
+
+
+class _Components(TypedDict):
+    schemas: dict[str, Schema]
+    securitySchemes: dict[str, dict[str, str]]
+
+
+class Definition(TypedDict):
+    """An OpenAPI document. `paths` has the operations by path and method."""
+
+    openapi: str
+    info: dict[str, str]
+    paths: dict[str, dict[str, _Operation]]
+    components: _Components
+
+
+def openapi(title: str, routes: Sequence[Route]) -> Definition:
     """The definition of these routes."""
     kinds = [kind for route in routes for kind in (route.body, route.query, route.answer) if kind]
     schemas, components = msgspec.json.schema_components([*kinds, Problem], ref_template=_REFERENCE)
     by_kind = dict(zip(map(repr, [*kinds, Problem]), schemas, strict=True))
-    paths: dict[str, Any] = {}
+    paths: dict[str, dict[str, _Operation]] = {}
     for route in routes:
         operations = paths.setdefault(route.path, {})
         operations[route.method.lower()] = operation = _operation(route, by_kind, components)
@@ -70,26 +120,25 @@ def openapi(title: str, routes: Sequence[Route]) -> dict[str, Any]:
     }
 
 
-def _operation(route: Route, schemas: dict[str, Any], components: dict[str, Any]) -> dict[str, Any]:
+def _operation(
+    route: Route, schemas: dict[str, Schema], components: dict[str, Schema]
+) -> _Operation:
     problem = {JSON if route.is_oauth else PROBLEM_JSON: _schema(Problem, schemas)}
-    content = {} if route.answer is None else {"content": {JSON: _schema(route.answer, schemas)}}
-    if route.media_types:
-        content = {"content": {each: {} for each in route.media_types}}
     successes = {route.status: HTTPStatus(route.status).phrase} | route.other_statuses
     subject = re.split("[/:]", re.sub("^/v[12]", "", route.path))[1]
-    found: dict[str, Any] = {
+    found: _Operation = {
         "summary": route.summary,
         "tags": [_TAGS.get(subject, "Market")],
         "operationId": _operation_id(route),
         "responses": {
-            **{str(status): {"description": text} | content for status, text in successes.items()},
+            **{str(status): _success(route, text, schemas) for status, text in successes.items()},
             **{
                 str(status): {"description": HTTPStatus(status).phrase, "content": problem}
                 for status in _errors_of(route)
             },
         },
     }
-    parameters = [
+    parameters: list[_Parameter] = [
         {"name": each, "in": "path", "required": True, "schema": {"type": "string"}}
         for each in _PATH_PARAMETER.findall(route.path)
     ]
@@ -119,12 +168,21 @@ def _operation(route: Route, schemas: dict[str, Any], components: dict[str, Any]
     return found
 
 
+def _success(route: Route, description: str, schemas: dict[str, Schema]) -> _Response:
+    response: _Response = {"description": description}
+    if route.media_types:
+        response["content"] = {each: {} for each in route.media_types}
+    elif route.answer is not None:
+        response["content"] = {JSON: _schema(route.answer, schemas)}
+    return response
+
+
 def _operation_id(route: Route) -> str:
     name = re.sub(r"\W+", "_", f"{route.method}{route.path}").strip("_")
     return f"{name}_slash" if route.path.endswith("/") else name
 
 
-def _links(creating: Route, routes: Sequence[Route]) -> dict[str, Any]:
+def _links(creating: Route, routes: Sequence[Route]) -> dict[str, _Link]:
     """Links from the answer of a POST to the routes that take the id of what it has created."""
 
     def parameters(route: Route) -> dict[str, str]:
@@ -141,7 +199,7 @@ def _links(creating: Route, routes: Sequence[Route]) -> dict[str, Any]:
     }
 
 
-def _schema(kind: Any, schemas: dict[str, Any]) -> dict[str, Any]:
+def _schema(kind: Any, schemas: dict[str, Schema]) -> dict[str, Schema]:
     return {"schema": schemas[repr(kind)]}
 
 
@@ -153,7 +211,7 @@ def _errors_of(route: Route) -> list[int]:
     return sorted((401, 403, 404, 422, 429, 503, *of_body, *special))
 
 
-def _without_null(schema: dict[str, Any]) -> dict[str, Any]:
+def _without_null(schema: Schema) -> Schema:
     """A query has no null: an optional parameter is left out."""
     kinds = [each for each in schema.get("anyOf", ()) if each != {"type": "null"}]
     return kinds[0] if kinds else schema

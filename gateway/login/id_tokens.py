@@ -108,7 +108,7 @@ def _payload(id_token: str, keys: Any) -> bytes:
     raise Refused(f"no key of the provider has signed the ID token (kid {header.get('kid')!r:.80})")
 
 
-def _candidates(keys: list[Any], header: dict[str, Any]) -> Iterator[dict[str, Any]]:
+def _candidates(keys: list[Any], header: dict[str, Any]) -> Iterator[dict[str, str | list[str]]]:
     """The public parts of the keys for signatures. `kid` only decides which come first, because
     providers omit it, repeat it, or write it differently in the token."""
     usable = [

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final, Protocol
+from typing import TYPE_CHECKING, Final, Protocol, TypedDict
 
 from msgspec import Struct
 
@@ -39,6 +39,14 @@ LOGGED_OUT: Final = "exchange_logged_out"
 pages of a host share it, as they share the browser's session at the provider."""
 _LOGGED_OUT_S: Final = 400 * 86_400
 _UNITS_PER_CURRENCY: Final = 10_000
+
+
+class CookieOptions(TypedDict):
+    """Arguments of aiohttp's `set_cookie` and `del_cookie`."""
+
+    httponly: bool
+    samesite: str
+    secure: bool | None
 
 
 class UserMail(Protocol):
@@ -75,7 +83,7 @@ class Logins:
         self.is_secure = has_tls or authentication.proxy.has_https
         """Browsers use TLS, and must send the cookie only over it."""
         self.tickets = Tickets(authentication.tokens.ticket_key, PENDING_S)
-        self.cookie_options: dict[str, Any] = {
+        self.cookie_options: CookieOptions = {
             "httponly": True,
             "samesite": "Strict",
             "secure": self.is_secure or None,
@@ -186,7 +194,7 @@ class Logins:
         response.del_cookie(self.authentication.cookie, **self.cookie_options)
         if self.settings.provider_issuer:
             # Lax, so that it also comes with a link from another site.
-            options: dict[str, Any] = self.cookie_options | {"samesite": "Lax"}
+            options = self.cookie_options | {"samesite": "Lax"}
             response.set_cookie(LOGGED_OUT, "1", max_age=_LOGGED_OUT_S, **options)
         return response
 

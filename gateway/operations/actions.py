@@ -7,7 +7,7 @@ import ssl
 from collections.abc import Callable, Sequence
 from enum import StrEnum
 from functools import partial
-from typing import Annotated, Any, Final, Literal, Protocol
+from typing import Annotated, Any, Final, Literal, Protocol, TypedDict
 
 from msgspec import UNSET, Meta, Struct, UnsetType, defstruct
 
@@ -196,6 +196,14 @@ class Outcome(Struct):
     question: list[str] | UnsetType = UNSET
     partition: int | UnsetType = UNSET
     missing_partitions: list[int] | UnsetType = UNSET
+
+
+class _Sender(TypedDict):
+    """The arguments that all ways of giving a command share."""
+
+    operator: str
+    reason: str
+    owners: tuple[str, ...]
 
 
 class Targets(Protocol):
@@ -424,7 +432,7 @@ class Actions:
 
     async def _submit(self, command: Command, operator: str, reason: str) -> Given:
         """Raises Unreachable and NoQuorum."""
-        options: dict[str, Any] = {"operator": operator, "reason": reason, "owners": ("",)}
+        options: _Sender = {"operator": operator, "reason": reason, "owners": ("",)}
         if not self.has_partitions:
             watch = TaskWatch([command], operator, reason)
             events = await admin.submit_operator_command(

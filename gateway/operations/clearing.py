@@ -5,6 +5,8 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import datetime
+from collections.abc import Mapping
+from functools import partial
 from typing import Annotated, Any, Final, Literal
 
 from msgspec import Meta, Struct
@@ -80,16 +82,31 @@ class Clearing:
         at = "/v1/clearing"
         lists: list[tuple[str, Any, str, Any]] = [
             ("", self._status, "Show the state of clearing", None),
-            ("/obligations", self._obligations, "List obligations", ListQuery),
-            ("/fails", self._fails, "List fails", ListQuery),
-            ("/debts", self._debts, "List the debts that are not covered", None),
+            (
+                "/obligations",
+                partial(self._rows, "obligations", "clearing_obligations"),
+                "List obligations",
+                ListQuery,
+            ),
+            ("/fails", partial(self._rows, "fails", "clearing_fails"), "List fails", ListQuery),
+            (
+                "/debts",
+                partial(self._rows, "debts", "clearing_debts"),
+                "List the debts that are not covered",
+                None,
+            ),
             (
                 "/differences",
-                self._differences,
+                partial(self._rows, "differences", "clearing_differences"),
                 "List differences between ledger and accounts",
                 None,
             ),
-            ("/breaks", self._breaks, "List breaks with custodians", BreaksQuery),
+            (
+                "/breaks",
+                partial(self._rows, "breaks", "breaks"),
+                "List breaks with custodians",
+                BreaksQuery,
+            ),
             ("/risk", self._risk, "Show exposure and value at risk", RiskQuery),
         ]
         actions: list[tuple[str, Any, str, Any]] = [
@@ -126,22 +143,11 @@ class Clearing:
     async def _status(self, _: Call) -> Any:
         return (await self._ask("clearing_status"))[0]
 
-    async def _obligations(self, call: Call) -> dict[str, Any]:
-        return await self._list("obligations", "clearing_obligations", **_values(call))
+    async def _rows(self, name: str, question: str, call: Call) -> Mapping[str, object]:
+        """A list that the store makes, for the parameters of the request."""
+        return await self._list(name, question, **(_values(call) if call.query else {}))
 
-    async def _fails(self, call: Call) -> dict[str, Any]:
-        return await self._list("fails", "clearing_fails", **_values(call))
-
-    async def _debts(self, _: Call) -> dict[str, Any]:
-        return await self._list("debts", "clearing_debts")
-
-    async def _differences(self, _: Call) -> dict[str, Any]:
-        return await self._list("differences", "clearing_differences")
-
-    async def _breaks(self, call: Call) -> dict[str, Any]:
-        return await self._list("breaks", "breaks", **_values(call))
-
-    async def _risk(self, call: Call) -> dict[str, Any]:
+    async def _risk(self, call: Call) -> Mapping[str, object]:
         asked: RiskQuery = call.query
         sectors: dict[str, list[str]] = {}
         async with self._lookup.searching():

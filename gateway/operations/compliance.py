@@ -6,7 +6,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable, Mapping
-from typing import Annotated, Any, Final, Literal, TypeAlias
+from typing import Annotated, Any, Final, Literal, TypeAlias, TypedDict
 
 from msgspec import Meta, Struct
 
@@ -22,7 +22,7 @@ from replicated_exchange.gateway.operations.lookup import (
     time_ns_of,
 )
 from replicated_exchange.gateway.records.log_search import Readers
-from replicated_exchange.gateway.records.rows import NEVER_NS
+from replicated_exchange.gateway.records.rows import NEVER_NS, Row
 from replicated_exchange.gateway.records.store_search import AskStore
 from replicated_exchange.oms.queries import catalog
 
@@ -67,6 +67,35 @@ class StoredOrdersQuery(MemberQuery):
     since: Name = ""
     until: Name = ""
     before: Number = 0
+
+
+class AlertFilters(TypedDict):
+    """The values of the questions "list" and "export". "" and 0 select all."""
+
+    status: str
+    rule: str
+    account: str
+    symbol: str
+    owner: str
+    unowned: bool
+    outcome: str
+    from_ns: int
+    to_ns: int
+
+
+class StoreGap(TypedDict):
+    from_ns: int
+    to_ns: int
+
+
+class StoredOrders(TypedDict):
+    """A page of orders, with the times that the store covers."""
+
+    orders: list[Row]
+    next: int | None
+    stored_from_ns: int
+    stored_to_ns: int
+    gaps: list[StoreGap]
 
 
 class Compliance:
@@ -115,7 +144,7 @@ class Compliance:
             end = (await self._readers().extent()).end.number
         return await self.ask(question, at_least=end, **values)
 
-    async def _list(self, call: Call) -> dict[str, Any]:
+    async def _list(self, call: Call) -> Mapping[str, object]:
         asked: AlertsQuery = call.query
         found = await self.ask("list", before=asked.before, limit=asked.limit, **selected_by(asked))
         if not found["alerts"]:
@@ -132,16 +161,16 @@ class Compliance:
                 async with asyncio.timeout(_NAMES_S):
                     await catalog.SELECTED_SESSIONS.read(self._readers().ask, *names)
 
-    async def _show(self, call: Call) -> dict[str, Any]:
-        alert: dict[str, Any] | None = (await self.ask("show", id=call.path("id")))["alert"]
+    async def _show(self, call: Call) -> Mapping[str, object]:
+        alert: Mapping[str, object] | None = (await self.ask("show", id=call.path("id")))["alert"]
         if alert is None:
             raise no_such_alert(call.path("id"))
         return alert
 
-    async def _settings(self, _: Call) -> dict[str, Any]:
+    async def _settings(self, _: Call) -> Mapping[str, object]:
         return await self.ask("settings")
 
-    async def orders(self, call: Call, most: int = ROWS) -> dict[str, Any]:
+    async def orders(self, call: Call, most: int = ROWS) -> StoredOrders:
         asked: StoredOrdersQuery = call.query
         if self._store is None:
             detail = "this list needs the post-trade process and its store: set addresses.posttrade"
@@ -168,14 +197,18 @@ class Compliance:
         }
 
 
-def selected_by(asked: Selection) -> dict[str, Any]:
+def selected_by(asked: Selection) -> AlertFilters:
     """The filters of the questions "list" and "export"."""
     status = asked.status or ("closed" if asked.outcome else "open")
-    as_asked = ("rule", "account", "symbol", "owner", "unowned", "outcome")
     from_ns, to_ns = _period(asked)
     return {
         "status": "" if status == "all" else status,
-        **{name: getattr(asked, name) for name in as_asked},
+        "rule": asked.rule,
+        "account": asked.account,
+        "symbol": asked.symbol,
+        "owner": asked.owner,
+        "unowned": asked.unowned,
+        "outcome": asked.outcome,
         "from_ns": from_ns,
         "to_ns": to_ns if asked.until else 0,
     }

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Collection
+from collections.abc import Collection, Sequence
 from datetime import UTC, datetime
-from typing import Any, Final
+from typing import Any, Final, TypedDict
 
 from replicated_exchange.cluster.monitoring.elections import (
     ELECTIONS_QUERY,
@@ -13,10 +13,50 @@ from replicated_exchange.cluster.monitoring.elections import (
     entries_in,
     merged,
 )
+from replicated_exchange.cluster.node_status import LogEntrySize, LogTail
 from replicated_exchange.gateway.web.page.status import Questions
 
 _TIMEOUT_S: Final = 0.5
 """A frozen node delays the values of the others by this time."""
+
+
+class SilentNode(TypedDict):
+    node: int
+    role: None
+
+
+class NodeLog(TypedDict):
+    """A node of an earlier release reports neither its vote nor its entries."""
+
+    node: int
+    role: str
+    term: int
+    leader: int | None
+    votedFor: int | None
+    logIndex: int
+    commitIndex: int
+    appliedIndex: int
+    stateHash: str | None
+    stateHashIndex: int | None
+    entries: Sequence[LogEntrySize] | None
+
+
+class Election(TypedDict):
+    time: str
+    term: int
+    oldLeader: int | None
+    newLeader: int
+    cause: str
+    pauseMs: float | None
+    resentCommands: int | None
+    votes: Sequence[int]
+
+
+class Consensus(TypedDict):
+    """The JSON of /v1/consensus."""
+
+    nodes: list[NodeLog | SilentNode]
+    elections: list[Election]
 
 
 class ConsensusView:
@@ -27,7 +67,7 @@ class ConsensusView:
         self._elections: list[Entry] = []
         """The last answer, which is shown while no node answers."""
 
-    async def read(self) -> dict[str, Any]:
+    async def read(self) -> Consensus:
         """The nodes by their numbers, and the elections, the newest first."""
         node_ids = sorted(self._node_ids)
         nodes, records = await asyncio.gather(
@@ -47,7 +87,8 @@ class ConsensusView:
         except (OSError, ValueError):
             return None
 
-    async def _node(self, node_id: int) -> dict[str, Any]:
+    async def _node(self, node_id: int) -> NodeLog | SilentNode:
+        facts: LogTail
         try:
             try:
                 facts = await self._ask(node_id, "log_tail")
@@ -70,7 +111,7 @@ class ConsensusView:
         }
 
 
-def _election(entry: Entry) -> dict[str, Any]:
+def _election(entry: Entry) -> Election:
     moment = datetime.fromtimestamp(entry.time_ns / 1e9, UTC)
     return {
         "time": moment.isoformat(timespec="milliseconds").replace("+00:00", "Z"),

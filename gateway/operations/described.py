@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Any
+from typing import TypedDict
 
 from replicated_exchange.cluster.codec import GRANT, MEMBERS
 from replicated_exchange.cluster.members.membership import change_text
@@ -17,7 +17,25 @@ from replicated_exchange.oms.operators.records import Record
 from replicated_exchange.oms.operators.table import command_text
 
 
-def described(action: Action) -> dict[str, Any]:
+class DescribedAction(TypedDict):
+    """A row of the audit list, without its time."""
+
+    operator: str
+    certificate: str
+    added_by: str | None
+    action: str
+    summary: str
+    details: list[str]
+    reason: str
+    outcome: str | None
+    problem: str | None
+    change: int | None
+    proposed_by: str | None
+    approved_by: str | None
+    notes: list[str]
+
+
+def described(action: Action) -> DescribedAction:
     """An action without its time. `outcome` is None if the release that applied it kept none."""
     record = Record(*action.record)
     command = action.command
@@ -51,7 +69,7 @@ def described(action: Action) -> dict[str, Any]:
     }
 
 
-def outcome_text(row: dict[str, Any]) -> str:
+def outcome_text(row: DescribedAction) -> str:
     """The outcome of a described action, with the persons who agreed to it."""
     text = row["outcome"] or ""
     if text == Outcome.PROPOSED:

@@ -5,18 +5,30 @@ The state is `ok` only if every fact that trading needs is known and good.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from datetime import datetime
 from enum import StrEnum
-from typing import Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple, TypeVar
 
+from replicated_exchange.cluster.node_status import NodeStatus
 from replicated_exchange.cluster.server import bugs
+from replicated_exchange.gateway.operations.overview_parts import (
+    InstrumentCounts,
+    NodeRow,
+    OverallState,
+    OverviewAnswer,
+    PartitionSummary,
+    StateReason,
+    TopologyProblem,
+)
 from replicated_exchange.gateway.relay.problems import relay_problems
 from replicated_exchange.oms.calendar import zone_named
 from replicated_exchange.oms.state.partitions import catching_up_text, wait_text
 
+if TYPE_CHECKING:
+    from replicated_exchange.oms import answers
+
 _NAMES_SHOWN: Final = 5
-_NO_LEADER: Final = "The exchange has no leader"
 _COLLECTING: Final = {"PRE_OPEN", "OPENING_AUCTION", "CLOSING_AUCTION", "AUCTION_CALL"}
 _STOPPED: Final = {"HALTED", "EMERGENCY_CLOSED"}
 
@@ -44,29 +56,36 @@ class Reason(NamedTuple):
     is_urgent: bool = True
 
 
-def leader_of(nodes: Mapping[int, dict[str, Any]]) -> dict[str, Any] | None:
+_Status = TypeVar("_Status", bound=NodeStatus)
+
+
+def leader_of(nodes: Mapping[int, _Status]) -> _Status | None:
     """The status of the node that reports itself leader in the highest term."""
     leaders = [status for status in nodes.values() if status["role"] == "leader"]
     return max(leaders, key=lambda status: int(status["term"]), default=None)
 
 
-def overall_state(overview: Mapping[str, Any], of_access_log: str = "") -> dict[str, Any]:
+def overall_state(overview: OverviewAnswer, of_access_log: str = "") -> OverallState:
     """The level of the worst reason, and all reasons, from the other parts of /v1/overview and the
     problem of the page's own access log."""
-    of_nodes = _of_partitions if "partitions" in overview else _of_nodes
-    found = [*of_nodes(overview), *_of_market(overview), *_of_processes(overview)]
+    if "partitions" in overview:
+        of_nodes = _of_partitions(overview)
+    else:
+        problems = overview["topology"]["problems"] if "topology" in overview else ()
+        of_nodes = _of_nodes(overview["nodes"], problems)
+    found = [*of_nodes, *_of_market(overview), *_of_processes(overview)]
     if of_access_log:
         text = f"At this page, {of_access_log}."
         found.append(Reason(Level.DEGRADED, "The access log is incomplete", text))
     found.sort(key=lambda reason: list(Level).index(reason.level))
-    reasons = [
+    reasons: list[StateReason] = [
         {"level": level, "title": title, "text": text, "view": view, "isUrgent": is_urgent}
         for level, title, text, view, is_urgent in found
     ]
     return {"level": found[0].level if found else Level.OK, "reasons": reasons}
 
 
-def _of_partitions(overview: Mapping[str, Any]) -> Iterator[Reason]:
+def _of_partitions(overview: OverviewAnswer) -> Iterator[Reason]:
     """While another partition takes orders, the exchange is not down."""
     parts = {each["partition"]: [*_of_partition(overview, each)] for each in overview["partitions"]}
     is_down = all(any(each.level is Level.DOWN for each in own) for own in parts.values())
@@ -81,16 +100,15 @@ def _of_partitions(overview: Mapping[str, Any]) -> Iterator[Reason]:
             )
 
 
-def _of_partition(overview: Mapping[str, Any], part: Mapping[str, Any]) -> Iterator[Reason]:
+def _of_partition(overview: OverviewAnswer, part: PartitionSummary) -> Iterator[Reason]:
     nodes = [each for each in overview["nodes"] if each["partition"] == part["partition"]]
-    reasons = [*_of_nodes({"nodes": nodes, "topology": part["topology"]})]
     lack = "" if part["answers"] else " Lists and sums on this page lack it."
-    if reasons and reasons[0].title == _NO_LEADER:
+    if not _has_leader(nodes):
         stops = "" if part["partition"] else " Deposits and reinstatements are refused; stops work."
         text = f"Its instruments do not trade, and its cash is frozen.{stops}{lack}"
         yield Reason(Level.DOWN, "No node leads", text, "nodes")
         return
-    yield from reasons
+    yield from _of_nodes(nodes, part["topology"]["problems"])
     if lack:
         yield Reason(Level.DEGRADED, "The nodes answer late", lack.strip())
     if comparing := part["comparing"]:
@@ -102,14 +120,19 @@ def _of_partition(overview: Mapping[str, Any], part: Mapping[str, Any]) -> Itera
         yield Reason(Level.DEGRADED, each.title, f"{each.effect}. {each.remedy}.", is_urgent=False)
 
 
-def _of_nodes(overview: Mapping[str, Any]) -> Iterator[Reason]:
+def _has_leader(members: Sequence[NodeRow]) -> bool:
+    voters = (node for node in members if node.get("isVoter", True))
+    return any(node["role"] == "leader" and node["isReady"] for node in voters)
+
+
+def _of_nodes(members: Sequence[NodeRow], problems: Sequence[TopologyProblem]) -> Iterator[Reason]:
     """Only voters count for the majority."""
-    nodes = [node for node in overview["nodes"] if node.get("isVoter", True)]
+    nodes = [node for node in members if node.get("isVoter", True)]
     answering, needed = sum(bool(node["role"]) for node in nodes), len(nodes) // 2 + 1
-    if not any(node["role"] == "leader" and node["isReady"] for node in nodes):
+    if not _has_leader(nodes):
         text = f"{answering} of {len(nodes)} nodes answer, and {needed} are needed."
         text = f"No order, cancel or action is accepted. {text}"
-        yield Reason(Level.DOWN, _NO_LEADER, text)
+        yield Reason(Level.DOWN, "The exchange has no leader", text)
         return
     for text in [node["lostHistory"] for node in nodes if "lostHistory" in node][:1]:
         yield Reason(Level.DEGRADED, "History was lost", f"{text[0].upper()}{text[1:]}.")
@@ -117,9 +140,9 @@ def _of_nodes(overview: Mapping[str, Any]) -> Iterator[Reason]:
     spare = f"{ready} of {len(nodes)} nodes are ready, and {needed} are needed."
     if ready < needed:
         yield Reason(Level.UNKNOWN, "The leader may have no majority", spare)
-    for each in overview.get("topology", {}).get("problems", ()):
+    for each in problems:
         yield Reason(Level.DEGRADED, each["title"], each["text"], "nodes", is_urgent=False)
-    for node in overview["nodes"]:
+    for node in members:
         name, view = f"Node {node['node']}", f"nodes/{node['node']}"
         if node.get("isShortOfDisk"):
             text = f"{name} needs more disk space. New orders are rejected; cancels are accepted."
@@ -132,7 +155,7 @@ def _of_nodes(overview: Mapping[str, Any]) -> Iterator[Reason]:
             yield Reason(Level.DEGRADED, f"{name} has a warning", f"{text}.", view, is_urgent=False)
 
 
-def _of_market(overview: Mapping[str, Any]) -> Iterator[Reason]:
+def _of_market(overview: OverviewAnswer) -> Iterator[Reason]:
     market, stopped = overview["market"], overview["stopped"]
     if market is None or stopped is None:
         text = "No node has reported the instruments and the kill switches."
@@ -168,7 +191,7 @@ def _of_market(overview: Mapping[str, Any]) -> Iterator[Reason]:
         yield Reason(Level.DEGRADED, title, text, "instruments", is_urgent=False)
 
 
-def _of_processes(overview: Mapping[str, Any]) -> Iterator[Reason]:
+def _of_processes(overview: OverviewAnswer) -> Iterator[Reason]:
     feed, processes = overview["feed"], []
     serving = {one["name"] for one in overview["processes"] if not (one["problem"] or one["waits"])}
     for each in overview["processes"]:
@@ -199,7 +222,9 @@ def _of_processes(overview: Mapping[str, Any]) -> Iterator[Reason]:
         yield Reason(Level.DEGRADED, "The feed has a gap", text, is_urgent=False)
 
 
-def count_instruments(rows: Any, stopped: Any) -> dict[str, int]:
+def count_instruments(
+    rows: Sequence[answers.InstrumentStatus], stopped: Sequence[answers.Status] | None
+) -> InstrumentCounts:
     """How many instruments trade, are halted or restricted for everybody, and have ended."""
     barred = {each["symbol"] for each in stopped or () if each["scope"] == "everybody"}
     listed = [row for row in rows if not row["has_ended"]]

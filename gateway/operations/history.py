@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections import Counter, deque
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Any, Final, Literal, NamedTuple
+from typing import Final, Literal, NamedTuple, TypeAlias, TypedDict
 
 from replicated_exchange.cluster.machine.timings import percentile_us
 
@@ -43,6 +43,27 @@ class Mark(NamedTuple):
     time_s: float
     kind: Literal["leader", "restart"]
     text: str
+
+
+class MarkRow(TypedDict):
+    timeS: float
+    kind: str
+    text: str
+
+
+Figure: TypeAlias = dict[str, Sequence[float | None]]
+"""The lists of one figure, as History.read describes them."""
+
+
+class HistoryAnswer(TypedDict):
+    """The JSON of /v1/history. Each list but `marks` has an entry for each step."""
+
+    startS: int
+    stepS: int
+    steps: int
+    figures: dict[str, Figure]
+    isEstimate: list[bool]
+    marks: list[MarkRow]
 
 
 @dataclass(slots=True)
@@ -105,7 +126,7 @@ class History:
         """Note an occurrence."""
         self._marks.append(mark)
 
-    def read(self, range_name: str, names: Sequence[str]) -> dict[str, Any]:
+    def read(self, range_name: str, names: Sequence[str]) -> HistoryAnswer:
         """These figures, each as lists with an entry for each step.
 
         `measured` is the share of a step's time that was measured. The other lists are `rate` (per
@@ -116,7 +137,7 @@ class History:
         numbers = range(last - count + 1, last + 1)
         steps = [self._steps[range_name].get(number) or _Step() for number in numbers]
         lengths = [min(step_s, self._now_s - number * step_s) for number in numbers]
-        figures = {}
+        figures: dict[str, Figure] = {}
         for name in names:
             values = [step.values(name) for step in steps]
             shares = zip(steps, lengths, strict=True)

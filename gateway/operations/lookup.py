@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
-from typing import Annotated, Any, Final, Literal
+from typing import Annotated, Final, Literal, TypedDict
 
 from msgspec import Meta, Struct
 
@@ -15,7 +15,7 @@ from replicated_exchange.gateway.http.endpoint import Access, Call, Route
 from replicated_exchange.gateway.http.errors import ApiError, Code
 from replicated_exchange.gateway.records.log_search import Readers
 from replicated_exchange.gateway.records.open_orders import open_orders
-from replicated_exchange.gateway.records.rows import NEVER_NS, Found, Members, TradeQuery
+from replicated_exchange.gateway.records.rows import NEVER_NS, Found, Members, Row, TradeQuery
 from replicated_exchange.gateway.records.store_search import AskStore, new_search
 
 ROWS: Final = 100
@@ -67,6 +67,29 @@ class TradesQuery(MemberQuery):
     before: Number = 0
 
 
+class OpenOrders(TypedDict):
+    orders: list[Row]
+    total: int | None
+    next: str | None
+
+
+class Reach(TypedDict):
+    """How far back a search has come, as in Found."""
+
+    searched_from_ns: int
+    is_start_deleted: bool
+
+
+class FoundOrders(Reach):
+    orders: list[Row]
+    is_complete: bool
+
+
+class FoundTrades(Reach):
+    trades: list[Row]
+    next: int | None
+
+
 class Lookup:
     """The routes that search orders and trades."""
 
@@ -91,14 +114,14 @@ class Lookup:
             ),
         ]
 
-    async def orders(self, call: Call, most: int = ROWS) -> dict[str, Any]:
+    async def orders(self, call: Call, most: int = ROWS) -> OpenOrders:
         asked: OrdersQuery = call.query
         async with self.searching():
             question = asked.members(), asked.symbol, asked.side, most, asked.after
             page = await open_orders(self._readers(), *question)
         return {"orders": page.rows, "total": page.total, "next": page.next or None}
 
-    async def order(self, call: Call) -> dict[str, Any]:
+    async def order(self, call: Call) -> FoundOrders:
         asked: OrderQuery = call.query
         if bool(asked.id) is bool(asked.name):
             raise ApiError(
@@ -110,7 +133,7 @@ class Lookup:
             found = await search.orders(asked.members(), asked.id, asked.name)
         return {"orders": found.rows, "is_complete": not found.next, **_reach(found)}
 
-    async def trades(self, call: Call, most: int = ROWS) -> dict[str, Any]:
+    async def trades(self, call: Call, most: int = ROWS) -> FoundTrades:
         asked: TradesQuery = call.query
         times = time_ns_of("since", asked.since, 0), time_ns_of("until", asked.until, NEVER_NS)
         query = TradeQuery(asked.members(), asked.symbol, *times, asked.match, asked.before)
@@ -139,7 +162,7 @@ class Lookup:
             self._searches -= 1
 
 
-def _reach(found: Found) -> dict[str, Any]:
+def _reach(found: Found) -> Reach:
     return {"searched_from_ns": found.searched_from_ns, "is_start_deleted": found.is_start_deleted}
 
 

@@ -3,8 +3,9 @@ post-trade process keeps them (posttrade/notifications/routes.py)."""
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from functools import partial
-from typing import Annotated, Any, Final, Literal
+from typing import Annotated, Final, Literal
 
 from msgspec import Meta, Struct
 from msgspec.structs import asdict
@@ -39,8 +40,8 @@ class DestinationChange(Struct, forbid_unknown_fields=True):
 
 
 async def _with_audit_row(
-    ask: AskAlerts, actions: Actions, call: Call, action: str, values: dict[str, Any]
-) -> dict[str, Any]:
+    ask: AskAlerts, actions: Actions, call: Call, action: str, values: dict[str, str]
+) -> Mapping[str, object]:
     """A change is recorded first. A new destination has no id before, and is undone instead."""
     user = {"user": call.identity.user.name}
 
@@ -54,7 +55,7 @@ async def _with_audit_row(
             is_new = change == "REMOVED" or each["status"] not in (change, "UNCONFIRMED")
             if each["destinationId"] == values["destination"] and is_new:
                 await record(change.lower(), values["destination"])
-    answer: dict[str, Any] = await ask(action, values | user)
+    answer = await ask(action, values | user)
     if action == "add_destination":
         try:
             await record("added", answer["destinationId"])
@@ -67,7 +68,7 @@ async def _with_audit_row(
 def notification_routes(ask: AskAlerts | None, actions: Actions) -> list[Route]:
     """`ask` is None if the exchange sends no notifications."""
 
-    async def serve(action: str, call: Call) -> dict[str, Any]:
+    async def serve(action: str, call: Call) -> Mapping[str, object]:
         if ask is None:
             raise ApiError(
                 Code.NOT_FOUND,

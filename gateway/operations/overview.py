@@ -12,33 +12,57 @@ from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, suppress
 from datetime import UTC, datetime
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 import msgspec
 
 from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.node_status import NodeStatus
 from replicated_exchange.cluster.replication.replica import Action
 from replicated_exchange.cluster.server.http_library import aiohttp, tcp_connector
 from replicated_exchange.cluster.server.probe import is_listening
 from replicated_exchange.cluster.settings import Address
 from replicated_exchange.cluster.spares import IS_READY, WAITS
 from replicated_exchange.cluster.tools.consumer_lags import events_after, position_of
-from replicated_exchange.cluster.tools.topology import LAG_S_MAX, topology
+from replicated_exchange.cluster.tools.topology import LAG_S_MAX, Site, Topology, topology
 from replicated_exchange.cluster.tools.topology import problems as member_problems
 from replicated_exchange.gateway.dates import Dates
 from replicated_exchange.gateway.http.errors import ApiError, Code
 from replicated_exchange.gateway.operations.audiences import audiences_of, proposals_for
-from replicated_exchange.gateway.operations.consensus import ConsensusView
+from replicated_exchange.gateway.operations.consensus import Consensus, ConsensusView
 from replicated_exchange.gateway.operations.described import described, outcome_text
 from replicated_exchange.gateway.operations.health import (
     count_instruments,
     leader_of,
     overall_state,
 )
+from replicated_exchange.gateway.operations.overview_parts import (
+    AuditRow,
+    CallRow,
+    CallsPart,
+    ChangesPart,
+    GatewayRow,
+    LimitsPart,
+    Loss,
+    MarketPart,
+    NearLimitRow,
+    NodeRow,
+    NodeState,
+    OverviewAnswer,
+    PostTradeRow,
+    ProcessRow,
+    SessionRow,
+    SessionsPart,
+    SiteRow,
+    TopologyPart,
+)
 from replicated_exchange.gateway.operations.settings import Watched
+from replicated_exchange.gateway.session_facts import SessionFacts
 from replicated_exchange.gateway.web.page.status import (
     Failovers,
+    MarketDataStatus,
     Questions,
+    answered,
     feed_lines,
     latency_by_stage,
     now,
@@ -50,6 +74,7 @@ from replicated_exchange.oms.local_time import time_text
 from replicated_exchange.oms.price import money_text
 from replicated_exchange.oms.queries import catalog
 from replicated_exchange.oms.queries.instrument_names import InstrumentNames
+from replicated_exchange.oms.queries.node_facts import exchange_facts
 
 if TYPE_CHECKING:
     from replicated_exchange.oms import answers
@@ -69,6 +94,8 @@ ROWS_SHOWN: Final = 200
 ACTIONS_SHOWN: Final = 100
 NAMES_MAX: Final = 5_000
 _NS: Final = 1_000_000_000
+
+_Row = TypeVar("_Row", bound=Mapping[str, object])
 
 
 class _Part:
@@ -143,7 +170,7 @@ class Overview:
         self._feed = _Part(2.0, lambda: self._ask_feed(marketdata))
         self._file = _Part(2.0, lambda: asyncio.to_thread(processes_now))
         self._follow(processes)
-        self._actions: dict[str, dict[str, Any]] = {}
+        self._actions: dict[str, AuditRow] = {}
         """The rows of the audit list by their source, because few of them change."""
 
     def _follow(self, processes: Sequence[Watched]) -> None:
@@ -216,14 +243,14 @@ class Overview:
         more += ["firm"] * ("account" in more)
         return {kind: names[:NAMES_MAX] for kind, names in found.items()} | {"partial": more}
 
-    async def node(self, node_id: int) -> dict[str, Any] | None:
+    async def node(self, node_id: int) -> NodeStatus | None:
         """The whole status of a node; None if it does not answer."""
-        found: dict[str, Any] | None = (await self._nodes.read() or {}).get(node_id)
+        found: NodeStatus | None = (await self._nodes.read() or {}).get(node_id)
         return found
 
-    async def consensus(self) -> dict[str, Any]:
+    async def consensus(self) -> Consensus:
         """The logs of the nodes, and the recent elections."""
-        found: dict[str, Any] = await self._consensus.read()
+        found: Consensus = await self._consensus.read()
         return found
 
     async def connections(self, session: str) -> list[dict[str, Any]]:
@@ -239,7 +266,7 @@ class Overview:
 
     async def read(
         self, find: str = "", session: str = "", action: str = "", role: int = UserRole.VIEWER
-    ) -> dict[str, Any]:
+    ) -> OverviewAnswer:
         """Everything that `role` may see; of the instruments those whose symbol starts with `find`,
         and of the sessions and the actions of operators those that have each word of `session` and
         of `action`."""
@@ -292,11 +319,11 @@ class Overview:
             observers = [each["node_id"] for each in self._members["observers"]]
             self._members = topology((), self._node_ids, observers)
         members = self._members
-        found = {
+        found: OverviewAnswer = {
             "timestamp": now(),
             "timeZone": str(self._dates.calendar.zone),
             "nodes": [
-                _node(node_id, nodes.get(node_id), leader) | _part_of(node_id, members)
+                _node_row(_node(node_id, nodes.get(node_id), leader), members)
                 for node_id in sorted(self._node_ids)
             ],
             "topology": _topology(members),
@@ -322,13 +349,15 @@ class Overview:
         if relays := self._relays:
             answers = await asyncio.gather(*(part.read() for part in relays.values()))
             found["relays"] = dict(zip(relays, answers, strict=True))
-            found["comparing"] = (leader or {}).get("partition", {}).get("comparing", [])
-            found["unread"] = (leader or {}).get("partition", {}).get("unread", [])
-        return found | {"state": overall_state(found)}
+            partition = exchange_facts(leader or {}).get("partition")
+            found["comparing"] = partition.get("comparing", []) if partition else []
+            found["unread"] = partition.get("unread", []) if partition else []
+        found["state"] = overall_state(found)
+        return found
 
     # --- questions ---
 
-    async def _ask_nodes(self) -> dict[int, dict[str, Any]]:
+    async def _ask_nodes(self) -> dict[int, NodeStatus]:
         node_ids = sorted(self._node_ids)
         answers = await asyncio.gather(
             *(
@@ -337,11 +366,7 @@ class Overview:
             ),
             return_exceptions=True,
         )
-        found = {
-            node_id: answer
-            for node_id, answer in zip(node_ids, answers, strict=True)
-            if isinstance(answer, dict)
-        }
+        found = answered(node_ids, answers)
         last = max((int(each["last_log_index"]) for each in found.values()), default=0)
         self._follower = next(
             (
@@ -361,7 +386,7 @@ class Overview:
             "node", (question, *values), timeout_s=_TIMEOUT_S, node_id=node_id
         )
 
-    async def _ask_audit(self) -> list[tuple[Audience, dict[str, Any]]]:
+    async def _ask_audit(self) -> list[tuple[Audience, AuditRow]]:
         """The newest action comes first."""
         actions = [Action(*each) for each in await catalog.AUDIT.ask(self._ask)]
         known, keys = self._actions, [*map(repr, actions)]
@@ -388,7 +413,7 @@ class Overview:
             if not facts["accounts"] or len(found) >= min(facts["total"], NAMES_MAX + 1):
                 return found
 
-    async def _ask_limits(self) -> dict[str, Any]:
+    async def _ask_limits(self) -> LimitsPart:
         """Accounts near a limit, from all pages; the node serves others between two pages."""
         found: list[answers.NearLimit] = []
         first = 0
@@ -399,18 +424,22 @@ class Overview:
             if not first or len(found) >= ROWS_SHOWN:
                 found.sort(key=lambda one: -int(one["used_bps"]))
                 near = [_near(one) for one in found[:ROWS_SHOWN]]
-                more = {"hasMore": True} if first or len(found) > ROWS_SHOWN else {}
-                return {"isCounted": facts["is_counted"], "near": near, **more}
+                part: LimitsPart = {"isCounted": facts["is_counted"], "near": near}
+                if first or len(found) > ROWS_SHOWN:
+                    part["hasMore"] = True
+                return part
 
     def _request(self, address: Address, path: str) -> AbstractAsyncContextManager[Any]:
         assert self._http is not None, "start() comes first"
         host = "127.0.0.1" if address.host == "0.0.0.0" else address.host
         return self._http.get(f"http://{host}:{address.port}{path}", allow_redirects=False)
 
-    async def _ask_feed(self, addresses: Sequence[Address]) -> Any:
+    async def _ask_feed(self, addresses: Sequence[Address]) -> MarketDataStatus | None:
         """The status of a market-data process, of a ready one if there is any."""
         parts = (_Part(0.0, partial(self._get, each, "/status")) for each in addresses)
-        statuses = await asyncio.gather(*(part.read() for part in parts))
+        statuses: list[MarketDataStatus | None] = await asyncio.gather(
+            *(part.read() for part in parts)
+        )
         return max(filter(None, statuses), key=lambda status: status["ready"], default=None)
 
     async def _get(self, address: Address, path: str) -> Any:
@@ -427,18 +456,24 @@ class Overview:
 # --- what the page shows of the answers -----------------------------------------------------------
 
 
-def _calls(facts: dict[str, Any]) -> dict[str, Any]:
-    rows = [
-        {name: each[name] for name in ("account", "firm", "reason")}
-        | {name: money_text(each[name]) for name in ("equity", "maintenance", "amount")}
-        | {"since": time_text(each["since_ns"])}
-        | {"deadline": time_text(each["deadline_ns"]) if each["deadline_ns"] else None}
+def _calls(facts: answers.Calls) -> CallsPart:
+    rows: list[CallRow] = [
+        {
+            "account": each["account"],
+            "firm": each["firm"],
+            "reason": each["reason"],
+            "equity": money_text(each["equity"]),
+            "maintenance": money_text(each["maintenance"]),
+            "amount": money_text(each["amount"]),
+            "since": time_text(each["since_ns"]),
+            "deadline": time_text(each["deadline_ns"]) if each["deadline_ns"] else None,
+        }
         for each in sorted(facts["calls"], key=lambda each: (each["since_ns"], each["account"]))
     ]
     return {"total": facts["total"], "rows": rows}
 
 
-def _with_words(rows: list[dict[str, Any]], text: str, keys: Sequence[str]) -> list[dict[str, Any]]:
+def _with_words(rows: list[_Row], text: str, keys: Sequence[str]) -> list[_Row]:
     """The rows that have each word of a text under one of these keys, in any case."""
     words = text.upper().split()
     if not words:
@@ -458,7 +493,7 @@ def reason_in(body: bytes) -> str:
     return "; ".join(filter(None, lines))[:_PROBLEM_LENGTH]
 
 
-def _process(process: Watched, problem: str | None) -> dict[str, Any]:
+def _process(process: Watched, problem: str | None) -> ProcessRow:
     """`problem` is None for a process that does not answer."""
     waits = (problem or "").startswith(IS_READY)
     if problem:
@@ -476,14 +511,16 @@ def _process(process: Watched, problem: str | None) -> dict[str, Any]:
     }
 
 
-def _events_behind(name: str, part: Any, leader: Any) -> int | None:
+def _events_behind(name: str, part: Any, leader: NodeStatus | None) -> int | None:
     if part.get("is_starting"):
         return None
-    position = position_of(name, part) if leader else None
-    return part.get("behind") if position is None else events_after(position, leader)
+    if leader and (position := position_of(name, part)) is not None:
+        return events_after(position, leader)
+    behind: int | None = part.get("behind")
+    return behind
 
 
-def _post_trade_parts(status: Any, leader: Any) -> list[dict[str, Any]]:
+def _post_trade_parts(status: Any, leader: NodeStatus | None) -> list[PostTradeRow]:
     return [
         {
             "name": name,
@@ -495,74 +532,79 @@ def _post_trade_parts(status: Any, leader: Any) -> list[dict[str, Any]]:
     ]
 
 
-def _node(node_id: int, status: Any, leader: Any) -> dict[str, Any]:
-    disk = {"isShortOfDisk": leader is not None and node_id in leader["short_disks"]}
+def _node(node_id: int, status: NodeStatus | None, leader: NodeStatus | None) -> NodeState:
+    is_short = leader is not None and node_id in leader["short_disks"]
     if status is None:
-        return {"node": node_id, "role": None, "isReady": False, "warnings": [], **disk}
+        return {
+            "node": node_id,
+            "role": None,
+            "isReady": False,
+            "warnings": [],
+            "isShortOfDisk": is_short,
+        }
     offsets = {} if leader is None else leader["clock_offset_ms"]
-    of_loss = status.get("lost_history", {}).get("text")
+    lost = exchange_facts(status).get("lost_history")
+    of_loss = lost.get("text") if lost else None
+    loss: Loss = {"lostHistory": of_loss} if of_loss else {}
     is_leader = leader is not None and node_id == leader["node_id"]
+    further_warnings = (
+        status.get("clock_warning"),
+        status.get("disk_warning"),
+        status.get("snapshot_problem"),
+        status.get("signer_warning"),
+    )
     return {
         "node": node_id,
         "role": status["role"],
         "isReady": leader is not None and _is_ready(status, leader),
-        **disk,
+        "isShortOfDisk": is_short,
         "term": status["term"],
         "logIndex": status["last_log_index"],
         "lagEntries": max(0, (leader or status)["last_log_index"] - status["last_log_index"]),
         "diskFreeBytes": status["disk_free_bytes"],
         "clockOffsetMs": 0 if is_leader else offsets.get(str(node_id)),
         "uptimeS": int(status["uptime_s"]),
-        **({"lostHistory": of_loss} if of_loss else {}),
+        **loss,
         "warnings": [
             *(each for each in status["warnings"] if each != of_loss),
-            *filter(
-                None,
-                map(
-                    status.get,
-                    ("clock_warning", "disk_warning", "snapshot_problem", "signer_warning"),
-                ),
-            ),
+            *filter(None, further_warnings),
         ],
     }
 
 
-def _is_ready(status: Any, leader: Any) -> bool:
+def _is_ready(status: NodeStatus, leader: NodeStatus) -> bool:
     if status is leader:
         return bool(status["ready"])
     has_caught_up = status["may_vote"] or status["role"] == "observer"
     return bool(has_caught_up and status["leader_id"] == leader["node_id"])
 
 
-def _part_of(node_id: int, members: dict[str, Any]) -> dict[str, Any]:
+def _node_row(state: NodeState, members: Topology) -> NodeRow:
+    node_id = state["node"]
     site = next((each["name"] for each in members["sites"] if node_id in each["nodes"]), None)
-    return {"isVoter": node_id in members["voters"], "site": site}
+    return {**state, "isVoter": node_id in members["voters"], "site": site}
 
 
-def _topology(members: dict[str, Any]) -> dict[str, Any]:
-    def lag(part: dict[str, Any]) -> dict[str, Any]:
-        return {
-            "connected": part["connected"],
-            "lagEntries": part["lag_entries"],
-            "lagS": part["lag_s"],
-        }
-
+def _topology(members: Topology) -> TopologyPart:
     witness = members["witness"]
     return {
         "epoch": members["epoch"],
         "activeRules": members["active_rules"],
         "newestRules": members["newest_rules"],
         "observers": [
-            {"node": each["node_id"], "source": each["source_id"], **lag(each)}
+            {
+                "node": each["node_id"],
+                "source": each["source_id"],
+                "connected": each["connected"],
+                "lagEntries": each["lag_entries"],
+                "lagS": each["lag_s"],
+            }
             for each in members["observers"]
         ],
-        "sites": [
-            {"name": each["name"], "nodes": each["nodes"], "isActive": each["is_active"]}
-            | lag(each)
-            | ({"onlyReads": True} if each.get("only_reads") else {})
-            for each in members["sites"]
-        ],
-        "witness": witness and {"answers": witness["reachable"], "site": witness["site"] or None},
+        "sites": [_site(each) for each in members["sites"]],
+        "witness": {"answers": witness["reachable"], "site": witness["site"] or None}
+        if witness
+        else None,
         "lagSMax": LAG_S_MAX,
         "problems": [
             {"title": title, "text": f"{text}."} for title, text in member_problems(members)
@@ -570,20 +612,34 @@ def _topology(members: dict[str, Any]) -> dict[str, Any]:
     }
 
 
-def _gateway(name: str, rows: Any) -> dict[str, Any]:
+def _site(site: Site) -> SiteRow:
+    row: SiteRow = {
+        "name": site["name"],
+        "nodes": site["nodes"],
+        "isActive": site["is_active"],
+        "connected": site["connected"],
+        "lagEntries": site["lag_entries"],
+        "lagS": site["lag_s"],
+    }
+    if site.get("only_reads"):
+        row["onlyReads"] = True
+    return row
+
+
+def _gateway(name: str, rows: Sequence[SessionFacts] | None) -> GatewayRow:
     """`sessions` is None for one that does not answer."""
     connected = None if rows is None else sum(bool(row.get("peer")) for row in rows)
     return {"name": name, "sessions": None if rows is None else len(rows), "connected": connected}
 
 
-def _name(row: dict[str, Any]) -> str:
+def _name(row: Mapping[str, object]) -> str:
     """Of a session, as gateways of each protocol call it."""
     return str(row.get("comp_id") or row.get("username") or row.get("session"))
 
 
-def _sessions(by_gateway: Mapping[str, Any], find: str) -> dict[str, Any]:
+def _sessions(by_gateway: Mapping[str, Any], find: str) -> SessionsPart:
     """The one named `find` first, then those with a connection."""
-    rows = [
+    rows: list[SessionRow] = [
         {
             "gateway": gateway,
             "session": _name(row),
@@ -600,7 +656,12 @@ def _sessions(by_gateway: Mapping[str, Any], find: str) -> dict[str, Any]:
     return {"total": len(rows), "found": len(fitting), "rows": fitting[:ROWS_SHOWN]}
 
 
-def _market(market: Any, find: str, stopped: Any, names: Mapping[str, str]) -> dict[str, Any]:
+def _market(
+    market: answers.Market,
+    find: str,
+    stopped: Sequence[answers.Status] | None,
+    names: Mapping[str, str],
+) -> MarketPart:
     """The instrument named `find` comes first, then those that do not trade."""
     rows = market["instruments"]
     states: dict[str, int] = {}
@@ -615,7 +676,7 @@ def _market(market: Any, find: str, stopped: Any, names: Mapping[str, str]) -> d
         "states": states,
         **count_instruments(rows, stopped),
         "phase": market["phase"],
-        "nextPhase": next_phase and {"time": _time(next_phase[0]), "phase": next_phase[1]},
+        "nextPhase": {"time": _time(next_phase[0]), "phase": next_phase[1]} if next_phase else None,
         "rows": [
             {
                 "symbol": row["symbol"],
@@ -631,7 +692,7 @@ def _market(market: Any, find: str, stopped: Any, names: Mapping[str, str]) -> d
     }
 
 
-def _changes(proposals: Any) -> dict[str, Any]:
+def _changes(proposals: answers.Proposals) -> ChangesPart:
     return {
         "approvals": proposals["approvals"],
         "waiting": [
@@ -648,7 +709,7 @@ def _changes(proposals: Any) -> dict[str, Any]:
     }
 
 
-def _near(one: answers.NearLimit) -> dict[str, Any]:
+def _near(one: answers.NearLimit) -> NearLimitRow:
     is_money = one["limit"] in IN_MONEY
     used, most = one["used"], one["most"]
     return {
@@ -661,11 +722,15 @@ def _near(one: answers.NearLimit) -> dict[str, Any]:
     }
 
 
-def _action(action: Action) -> dict[str, Any]:
+def _action(action: Action) -> AuditRow:
     row = described(action)
     return {
         "time": _time(action.time_ns),
-        **{name: row[name] for name in ("operator", "certificate", "action", "details", "reason")},
+        "operator": row["operator"],
+        "certificate": row["certificate"],
+        "action": row["action"],
+        "details": row["details"],
+        "reason": row["reason"],
         "summary": row["summary"],
         "addedBy": row["added_by"],
         "outcome": row["outcome"],

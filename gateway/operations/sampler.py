@@ -9,12 +9,13 @@ from __future__ import annotations
 import asyncio
 from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
-from typing import Any, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from replicated_exchange.cluster.clocks.ticks import until_tick_s
 from replicated_exchange.cluster.errors import ClientRefused, NoQuorum, Unreachable
 from replicated_exchange.cluster.gaps import distance
 from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.node_status import NodeStatus
 from replicated_exchange.cluster.reader import Position
 from replicated_exchange.gateway.operations.health import leader_of
 from replicated_exchange.gateway.operations.history import SAMPLE_S, History, Mark, Measurement
@@ -49,11 +50,17 @@ _OF_A_NODE: Final = ("fsync", "commands", "lag", "journal")
 OF_THE_EXCHANGE: Final = (*(name for name, _ in _COUNTED.values()), "commit", "apply", "lag")
 
 
+class TimedStatus(NodeStatus):
+    """A node's status with its answer to `timings`: by stage, the count of each bucket."""
+
+    timings: dict[str, Sequence[int]]
+
+
 class Reading(NamedTuple):
-    """The answers of the nodes at one time. Each is a status with the node's `timings`."""
+    """The answers of the nodes at one time."""
 
     time_s: float
-    nodes: Mapping[int, dict[str, Any]]
+    nodes: Mapping[int, TimedStatus]
 
 
 def figures_of(node_id: int) -> list[str]:
@@ -90,7 +97,7 @@ def between(before: Reading, now: Reading) -> Measurement:
     return Measurement(before.time_s, now.time_s, commands, durations, levels)
 
 
-def _has_restarted(earlier: Any, status: Any, seconds: float) -> bool:
+def _has_restarted(earlier: NodeStatus, status: NodeStatus, seconds: float) -> bool:
     has_lost_count = status["executed_commands"] < earlier["executed_commands"]
     return bool(has_lost_count or status["uptime_s"] < max(earlier["uptime_s"], seconds))
 
@@ -165,7 +172,7 @@ class Sampler:
                 self.history.mark(Mark(now.time_s, "leader", text))
             self._leader = leader
 
-    async def _ask(self, node_id: int) -> dict[str, Any] | None:
+    async def _ask(self, node_id: int) -> TimedStatus | None:
         try:
             status, timings = [
                 await self._cluster.query(
@@ -175,7 +182,8 @@ class Sampler:
             ]
         except (OSError, ValueError):
             return None
-        return {**status, "timings": timings}
+        timed: TimedStatus = status | {"timings": timings}
+        return timed
 
     async def _count(self, last: int, events: int, read: int) -> dict[str, float]:
         """The counts among so many events up to number `last`, judged by the last `read` of them;

@@ -12,7 +12,7 @@ import ssl
 from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 from pathlib import Path
-from typing import Annotated, Any, Final, Literal
+from typing import Annotated, Final, Literal
 
 from msgspec import Meta, Struct
 
@@ -20,6 +20,7 @@ from replicated_exchange.cluster.client import ClientRefused, ClusterClient, Con
 from replicated_exchange.cluster.codec import Refusal
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.monitoring import process_metrics
+from replicated_exchange.cluster.node_status import NodeStatus
 from replicated_exchange.cluster.reader import EventReader
 from replicated_exchange.cluster.server.admission.password_checks import (
     CheckThreads,
@@ -59,11 +60,14 @@ from replicated_exchange.gateway.operations.busts import Busts
 from replicated_exchange.gateway.operations.cases import Cases
 from replicated_exchange.gateway.operations.clearing import Clearing
 from replicated_exchange.gateway.operations.compliance import AskAlerts, Compliance
+from replicated_exchange.gateway.operations.consensus import Consensus
 from replicated_exchange.gateway.operations.facts import Facts, PartitionQuery, partition_in
 from replicated_exchange.gateway.operations.health import overall_state
+from replicated_exchange.gateway.operations.history import HistoryAnswer
 from replicated_exchange.gateway.operations.lookup import Lookup
 from replicated_exchange.gateway.operations.notifications import notification_routes
 from replicated_exchange.gateway.operations.overview import Overview
+from replicated_exchange.gateway.operations.overview_parts import OverviewAnswer
 from replicated_exchange.gateway.operations.partitions.overview import (
     PartitionedOverview,
     joined_history,
@@ -410,7 +414,7 @@ class OperationsSite:
         for source in self._sources:
             source.sampler.note_viewer()
 
-    async def _show_overview(self, call: Call) -> dict[str, Any]:
+    async def _show_overview(self, call: Call) -> OverviewAnswer:
         self._note_viewer()
         asked, user = call.query, call.identity.user
         found = await self._overview.read(asked.find, asked.session, asked.action, user.role)
@@ -418,7 +422,7 @@ class OperationsSite:
             found["state"] = overall_state(found, self._log.problem)
         return found | {"user": user.name}
 
-    async def _show_history(self, call: Call) -> dict[str, Any]:
+    async def _show_history(self, call: Call) -> HistoryAnswer:
         self._note_viewer()
         asked: HistoryQuery = call.query
         if self._partitions and asked.partition is None and not asked.node:
@@ -428,7 +432,7 @@ class OperationsSite:
         names = figures_of(_node_id(source, str(asked.node))) if asked.node else OF_THE_EXCHANGE
         return source.sampler.history.read(asked.range, names)
 
-    async def _show_node(self, call: Call) -> dict[str, Any]:
+    async def _show_node(self, call: Call) -> NodeStatus:
         source = self._sources[partition_in(call, len(self._sources))]
         node_id = _node_id(source, call.path("number"))
         status = await source.overview.node(node_id)
@@ -436,7 +440,7 @@ class OperationsSite:
             raise ApiError(Code.EXCHANGE_AWAY, f"node {node_id} does not answer: see its log")
         return status
 
-    async def _show_consensus(self, call: Call) -> dict[str, Any]:
+    async def _show_consensus(self, call: Call) -> Consensus:
         return await self._sources[partition_in(call, len(self._sources))].overview.consensus()
 
     async def _show_names(self, _: Call) -> dict[str, list[str]]:

@@ -7,7 +7,7 @@ log shows who has read them. No address is part of a URL.
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Mapping
-from typing import TYPE_CHECKING, Annotated, Any, Final, Literal, NamedTuple
+from typing import Annotated, Final, Literal, NamedTuple, TypedDict, Unpack
 
 import msgspec
 from msgspec import Meta, Struct
@@ -18,7 +18,7 @@ from replicated_exchange.gateway.http.errors import ApiError, Code
 from replicated_exchange.gateway.operations.actions import Actions, Outcome, Reason
 from replicated_exchange.gateway.operations.facts import Facts, PageQuery
 from replicated_exchange.gateway.web.signup.digests import code_digest, new_code
-from replicated_exchange.oms import wire
+from replicated_exchange.oms import answers, wire
 from replicated_exchange.oms.commands import (
     CommandKind,
     FullAddInvitations,
@@ -30,9 +30,6 @@ from replicated_exchange.oms.state.signups import SignupRules, invitation_id
 from replicated_exchange.oms.trading.payments import LONGEST_NOTE
 from replicated_exchange.protocols.mail_addresses import ONE_ADDRESS, bare_address
 
-if TYPE_CHECKING:
-    from replicated_exchange.oms import answers
-
 _AT: Final = "/v1/signups"
 _DAY_S: Final = 86_400
 _CodeId = Annotated[str, Meta(pattern=r"^[0-9a-f]{10}\Z")]
@@ -40,12 +37,50 @@ _CodeId = Annotated[str, Meta(pattern=r"^[0-9a-f]{10}\Z")]
 logger = system.logger(__name__)
 
 
+class AddressQuestion(TypedDict, total=False):
+    """Asks for the addresses of `digests`, which are by user, or for the digest of `address`."""
+
+    key_id: str
+    digests: dict[str, str]
+    address: str
+
+
+class AddressAnswer(TypedDict, total=False):
+    """It has the one key that the question asks for."""
+
+    addresses: dict[str, str]
+    digest: str
+
+
+class SignupState(answers.Invitations):
+    mode: str
+    accounts: int
+    max_accounts: int
+    cash: int
+
+
+class CustomerList(TypedDict):
+    """A row is an answers.Customer with `email` in place of `digest`."""
+
+    total: int
+    can_rank: bool
+    customers: list[dict[str, object]]
+
+
+class NewInvitation(Outcome, kw_only=True):
+    """The outcome, with the code that nobody can read again."""
+
+    id: str
+    code: str
+    link: str
+
+
 class SignupSite(NamedTuple):
     """`public_url` is that of the trading page. `ask_addresses` asks the post-trade process, and
     raises ConnectionError."""
 
     public_url: str
-    ask_addresses: Callable[[Mapping[str, Any]], Awaitable[dict[str, Any]]]
+    ask_addresses: Callable[[AddressQuestion], Awaitable[AddressAnswer]]
 
 
 class CustomersQuery(PageQuery):
@@ -106,7 +141,7 @@ class Signups:
             ),
         ]
 
-    async def _show(self, call: Call) -> dict[str, Any]:
+    async def _show(self, call: Call) -> SignupState:
         facts = await self._facts.ask(catalog.SIGNUPS)
         rules = SignupRules(*facts["rules"])
         return {
@@ -129,17 +164,17 @@ class Signups:
             )
         return page
 
-    async def _customers(self, call: Call) -> dict[str, Any]:
+    async def _customers(self, call: Call) -> CustomerList:
         return _shown(await self._page(call), {})
 
-    async def _addresses(self, call: Call) -> dict[str, Any]:
+    async def _addresses(self, call: Call) -> CustomerList:
         page = await self._page(call)
         if not (digests := {each["user"]: each["digest"] for each in page["customers"]}):
             return _shown(page, {})
         logger.info("%r reads the addresses of %d customers", call.identity.user.name, len(digests))
         return _shown(page, (await self._ask(key_id=page["key_id"], digests=digests))["addresses"])
 
-    async def _search(self, call: Call) -> dict[str, Any]:
+    async def _search(self, call: Call) -> CustomerList:
         if (address := bare_address(call.body.email.strip())) is None:
             raise ApiError(Code.INVALID_FIELD, f"email is not valid: {ONE_ADDRESS}")
         logger.info("%r searches for the address of a customer", call.identity.user.name)
@@ -154,7 +189,7 @@ class Signups:
         page = await self._facts.ask(catalog.CUSTOMERS, "", digest, 0, "newest")
         return _shown(page, {each["user"]: address.lower() for each in page["customers"]})
 
-    async def _invite(self, call: Call) -> dict[str, Any]:
+    async def _invite(self, call: Call) -> NewInvitation:
         """A code that waits for a second operator is shown too, because nobody can do so later."""
         asked: NewCode = call.body
         url, code = self._enabled().public_url, new_code()
@@ -171,13 +206,13 @@ class Signups:
         outcome = await self._actions.give(
             call, wire.trimmed(command), lambda _: f"code {made['id']} is made"
         )
-        return {**msgspec.to_builtins(outcome), **made}
+        return NewInvitation(**msgspec.structs.asdict(outcome), **made)
 
     async def _revoke(self, call: Call) -> Outcome:
         command = RevokeInvitation(CommandKind.REVOKE_INVITATION, call.body.id)
         return await self._actions.give(call, command, lambda _: f"code {call.body.id} is revoked")
 
-    async def _ask(self, **question: Any) -> dict[str, Any]:
+    async def _ask(self, **question: Unpack[AddressQuestion]) -> AddressAnswer:
         try:
             return await self._enabled().ask_addresses(question)
         except ConnectionError as error:
@@ -190,7 +225,7 @@ class Signups:
         return self._site
 
 
-def _shown(page: answers.Customers, addresses: Mapping[str, str]) -> dict[str, Any]:
+def _shown(page: answers.Customers, addresses: Mapping[str, str]) -> CustomerList:
     rows = [
         {key: value for key, value in each.items() if key != "digest"}
         | {"email": addresses.get(each["user"])}

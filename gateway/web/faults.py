@@ -21,6 +21,7 @@ from replicated_exchange.gateway.faults import Entry, FaultList, State
 from replicated_exchange.gateway.http.authentication import Authentication
 from replicated_exchange.gateway.http.endpoint import Call, Handler, Route
 from replicated_exchange.gateway.http.errors import ApiError, Code
+from replicated_exchange.gateway.session_facts import FaultFacts
 from replicated_exchange.gateway.web.order_entry import NotSent, Submit, WebOrderEntry
 from replicated_exchange.oms import wire
 from replicated_exchange.oms.commands import (
@@ -90,7 +91,7 @@ class WebFaults:
             entry.on_batches.append(partial(self._on_batch, entry.cluster))
             entry.meet_faults = partial(self._meet, entry.cluster)
 
-    def facts(self) -> dict[str, list[dict[str, Any]]]:
+    def facts(self) -> dict[str, list[FaultFacts]]:
         """The page /faults."""
         return {session: faults.facts() for session, faults in self._faults.items()}
 

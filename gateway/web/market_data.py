@@ -262,7 +262,7 @@ class MarketData:
 
 
 async def _send(
-    socket: aiohttp.ClientWebSocketResponse, head: dict[str, Any], topics: set[Topic]
+    socket: aiohttp.ClientWebSocketResponse, head: dict[str, str | int], topics: set[Topic]
 ) -> None:
     ordered = sorted(topics)
     for start in range(0, len(ordered), _TOPICS_PER_REQUEST):

@@ -9,10 +9,10 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Awaitable, Callable, Collection, Sequence
+from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from functools import partial
 from operator import attrgetter
-from typing import Any, Final, NamedTuple, TypeVar
+from typing import Any, Final, NamedTuple, TypedDict, TypeVar
 
 import msgspec
 
@@ -184,23 +184,23 @@ class OldLists:
     async def _read(
         self,
         name: str,
-        asked: dict[str, Any],
+        asked: Mapping[str, object],
         span: Span,
         lacking: Callable[[list[Any]], Awaitable[list[Item]]],
     ) -> list[Item]:
         """More rows than fit the page, if there are so many."""
         found: list[Item] = []
         while len(found) <= span.limit:
-            rows = await self._rows(name, span.limit + 1, asked | _bounds(span))
+            rows = await self._rows(name, span.limit + 1, {**asked, **_bounds(span)})
             found += await lacking(rows) if rows else ()
             if len(rows) <= span.limit:
                 break
             span = _behind(span, rows[-1][0])
         return found
 
-    async def _rows(self, name: str, limit: int, asked: dict[str, Any]) -> list[Any]:
-        asked = asked | {"name": name, "limit": limit}
-        body = await self._post_trade.call("POST", "/reports/old_rows", body=asked)
+    async def _rows(self, name: str, limit: int, asked: Mapping[str, object]) -> list[Any]:
+        question = {**asked, "name": name, "limit": limit}
+        body = await self._post_trade.call("POST", "/reports/old_rows", body=question)
         return list(msgspec.json.decode(body)["rows"])
 
     async def _lack(self, account: str, journal_seq: int, wanted: OrderFilter) -> _Lack:
@@ -226,7 +226,7 @@ class OldLists:
         asked = {"account": account, "journal_seq": journal_seq, "at_least": journal_seq - 1}
         try:
             body = await self._post_trade.call(
-                "POST", "/reports/old_counts", body=asked | _filters(wanted)
+                "POST", "/reports/old_counts", body={**asked, **_filters(wanted)}
             )
             stored = msgspec.json.decode(body, type=_Counts)
             if stored.event_seq < journal_seq - 1:
@@ -254,7 +254,25 @@ def _behind(span: Span, place: int, *, is_inside: bool = False) -> Span:
     return span._replace(before_seq=place)
 
 
-def _bounds(span: Span) -> dict[str, Any]:
+class _Bounds(TypedDict):
+    """A span, as the post-trade process takes it."""
+
+    after_seq: int
+    before_seq: int
+    from_ns: int
+    to_ns: int
+    is_ascending: bool
+
+
+class _Filters(TypedDict):
+    """An OrderFilter, as the post-trade process takes it."""
+
+    statuses: list[int]
+    symbols: list[str]
+    is_buy: bool | None
+
+
+def _bounds(span: Span) -> _Bounds:
     return {
         "after_seq": span.after_seq,
         "before_seq": span.before_seq,
@@ -264,7 +282,7 @@ def _bounds(span: Span) -> dict[str, Any]:
     }
 
 
-def _filters(wanted: OrderFilter) -> dict[str, Any]:
+def _filters(wanted: OrderFilter) -> _Filters:
     return {"statuses": [*wanted.statuses], "symbols": [*wanted.symbols], "is_buy": wanted.is_buy}
 
 

@@ -45,6 +45,7 @@ from replicated_exchange.gateway.login.codes import Codes
 from replicated_exchange.gateway.login.logins import Logins
 from replicated_exchange.gateway.metrics import GatewayMetrics, Gauge
 from replicated_exchange.gateway.process import ClusterFactory, GatewayProcess, OrderEntry
+from replicated_exchange.gateway.session_facts import WebSessionFacts
 from replicated_exchange.gateway.web import key_check
 from replicated_exchange.gateway.web.accounts import Accounts
 from replicated_exchange.gateway.web.alpaca import account as alpaca_account
@@ -69,7 +70,11 @@ from replicated_exchange.gateway.web.order_entry import WebOrderEntry
 from replicated_exchange.gateway.web.page import FOLDERS
 from replicated_exchange.gateway.web.page.app import app_files
 from replicated_exchange.gateway.web.page.limits import limits_module
-from replicated_exchange.gateway.web.page.status import ExchangeStatus
+from replicated_exchange.gateway.web.page.status import (
+    ExchangeStatus,
+    MarketDataStatus,
+    StatusAnswer,
+)
 from replicated_exchange.gateway.web.page.trading_status import TradingStatusHandlers
 from replicated_exchange.gateway.web.post_trade import PostTrade
 from replicated_exchange.gateway.web.rate_classes import RateClasses
@@ -448,10 +453,10 @@ class WebSite:
         self.accounts.close()
         self.entry.journal.close()
 
-    def session_facts(self) -> list[dict[str, Any]]:
+    def session_facts(self) -> list[WebSessionFacts]:
         """The rows of /sessions: the web session of each account that has open orders or was used
         recently. It has no connection of its own, so its `peer` is the number of its streams."""
-        rows = []
+        rows: list[WebSessionFacts] = []
         for name, account in self.entry.journal.orders.accounts.items():
             streams = self._stream_limit.of_account[name]
             peer = f"{streams} stream{'s' * (streams > 1)}" if streams else None
@@ -466,11 +471,11 @@ class WebSite:
     async def _equity(self, account: str) -> int:
         return (await self._trading.lookup.report(account)).equity
 
-    async def _feed(self) -> dict[str, Any]:
-        found: dict[str, Any] = await self._market_data.read("/status", {})
+    async def _feed(self) -> MarketDataStatus:
+        found: MarketDataStatus = await self._market_data.read("/status", {})
         return found
 
-    async def _show_status(self, call: Call) -> dict[str, Any]:
+    async def _show_status(self, call: Call) -> StatusAnswer:
         """GET /v1/status."""
         return await self._status.read()
 

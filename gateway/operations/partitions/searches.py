@@ -16,8 +16,17 @@ from msgspec.structs import asdict, replace
 from replicated_exchange.cluster.gaps import shard_among
 from replicated_exchange.gateway.http.endpoint import Call, Route
 from replicated_exchange.gateway.http.errors import ApiError, Code
-from replicated_exchange.gateway.operations.compliance import AT, Compliance, StoredOrdersQuery
-from replicated_exchange.gateway.operations.lookup import ROWS, Lookup, TradesQuery
+from replicated_exchange.gateway.operations.compliance import (
+    AT,
+    Compliance,
+    StoredOrdersQuery,
+)
+from replicated_exchange.gateway.operations.lookup import (
+    ROWS,
+    Lookup,
+    OpenOrders,
+    TradesQuery,
+)
 from replicated_exchange.gateway.operations.partitions.sources import MISSING, PartitionedFacts
 
 T = TypeVar("T")
@@ -67,7 +76,7 @@ class Searches:
             raise _wrong_cursor(call.query.after)
         first, after = int(found[1]), found[2]
 
-        def read(number: int, most: int = ROWS) -> Awaitable[Row]:
+        def read(number: int, most: int = ROWS) -> Awaitable[OpenOrders]:
             own = replace(call.query, after=after if number == first else "")
             return self._lookups[number].orders(replace(call, query=own), most)
 
@@ -77,7 +86,9 @@ class Searches:
         for number in pages:
             page, room = pages[number], ROWS - len(rows)
             if len(page["orders"]) > room:
-                page = await read(number, room) if room else {"orders": [], "next": ""}
+                page = (
+                    await read(number, room) if room else {"orders": [], "total": None, "next": ""}
+                )
             rows += page["orders"]
             if page["next"] is not None:
                 following = f"{number},{page['next']}"

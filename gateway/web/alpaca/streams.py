@@ -9,9 +9,9 @@ from __future__ import annotations
 
 import asyncio
 from collections import Counter, defaultdict
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import partial
-from typing import Annotated, Any, Final
+from typing import Annotated, Any, Final, NotRequired, TypedDict
 
 import msgspec
 from msgspec import Meta, Struct
@@ -31,6 +31,7 @@ from replicated_exchange.gateway.price_texts import price_text
 from replicated_exchange.gateway.web.alpaca.ids import order_uuid
 from replicated_exchange.gateway.web.alpaca.market import quote_of, trade_of
 from replicated_exchange.gateway.web.alpaca.models import STATUS_NAMES, order_answer
+from replicated_exchange.gateway.web.alpaca.parameters import Json
 from replicated_exchange.gateway.web.alpaca.stream_bars import BAR_KINDS, StreamBars
 from replicated_exchange.gateway.web.instruments import Instruments
 from replicated_exchange.gateway.web.market_data import MarketData, Topic
@@ -95,6 +96,27 @@ class _DataRequest(Struct):
     cancelErrors: Symbols = []
     orderbooks: Symbols = []
     news: Symbols = []
+
+
+class _Error(TypedDict):
+    """A refusal on `/v2/iex`."""
+
+    T: str
+    code: int
+    msg: str
+
+
+class _TradeUpdate(TypedDict):
+    """An update on `/stream`. A fill also has the four keys from `execution_id` on."""
+
+    event: str
+    timestamp: str
+    order: Json
+    reason: NotRequired[str]
+    execution_id: NotRequired[str]
+    price: NotRequired[str]
+    qty: NotRequired[str]
+    position_qty: NotRequired[str | None]
 
 
 _ACTIONS: Final = ("subscribe", "unsubscribe")
@@ -302,20 +324,23 @@ class DataStream:
             self._counters.slow_readers += reader.is_dropped
             await reader.end()
 
-    async def _answer(self, reader: Reader, request: _DataRequest | None) -> dict[str, Any]:
+    async def _answer(
+        self, reader: Reader, request: _DataRequest | None
+    ) -> _Error | dict[str, str | list[str]]:
         """Subscribe or unsubscribe. The answer lists no unknown symbols."""
         if request is None or request.action not in _ACTIONS:
-            return {"T": "error", "code": 400, "msg": "invalid syntax"}
+            return _Error(T="error", code=400, msg="invalid syntax")
         channels = {}
         for channel, before in self._readers[reader].items():
             try:
                 symbols, _ = await self._instruments.resolve(getattr(request, channel))
             except ApiError as error:
-                return {"T": "error", "code": 500, "msg": error.detail}
+                return _Error(T="error", code=500, msg=error.detail)
             is_added = request.action == "subscribe"
             channels[channel] = before | symbols if is_added else before - symbols
         self._set_channels(reader, channels)
-        return {"T": "subscription"} | {name: sorted(each) for name, each in channels.items()}
+        answer: dict[str, str | list[str]] = {"T": "subscription"}
+        return answer | {name: sorted(each) for name, each in channels.items()}
 
     def _set_channels(self, reader: Reader, channels: dict[str, set[str]]) -> None:
         before, after = _ticks_for(self._readers[reader]), _ticks_for(channels)
@@ -360,7 +385,7 @@ class DataStream:
             self._publish("statuses", "s", symbol, status, time_ns)
 
     def _publish(
-        self, channel: str, kind: str, symbol: str, fields: dict[str, Any], time_ns: int
+        self, channel: str, kind: str, symbol: str, fields: Mapping[str, object], time_ns: int
     ) -> None:
         """Send a message to its subscribers, encoded once for each format."""
         encoded: dict[bool, bytes] = {}
@@ -369,7 +394,7 @@ class DataStream:
                 is_packed = reader in self._packed
                 if is_packed not in encoded:
                     at = _packed_time(time_ns) if is_packed else time_text(time_ns)
-                    message = [{"T": kind, "S": symbol} | fields | {"t": at}]
+                    message = [{"T": kind, "S": symbol, **fields, "t": at}]
                     encoded[is_packed] = (_to_msgpack if is_packed else _to_json)(message)
                 if channel == "quotes":
                     reader.put_state(symbol, encoded[is_packed])
@@ -379,14 +404,16 @@ class DataStream:
     def _symbols_of(self, channel: str) -> set[str]:
         return set().union(*(wanted[channel] for wanted in self._readers.values()))
 
-    def _publish_bar(self, channel: str, symbol: str, bar: dict[str, Any], time_ns: int) -> None:
+    def _publish_bar(
+        self, channel: str, symbol: str, bar: Mapping[str, object], time_ns: int
+    ) -> None:
         self._publish(channel, BAR_KINDS[channel], symbol, bar, time_ns)
 
 
 _OF_QUOTES: Final = ("bid", "bidSize", "ask", "askSize")
 
 
-def _refusal_of_channels(request: _DataRequest | None) -> dict[str, Any] | None:
+def _refusal_of_channels(request: _DataRequest | None) -> _Error | None:
     """The error for channels of Alpaca's that this stream lacks. The others are subscribed."""
     if request is None or request.action != "subscribe":
         return None
@@ -406,7 +433,7 @@ def _packed_time(time_ns: int) -> msgspec.msgpack.Ext:
     return msgspec.msgpack.Ext(_TIMESTAMP, rest.to_bytes(4, "big") + second.to_bytes(8, "big"))
 
 
-def _updates(change: Change) -> Iterator[dict[str, Any]]:
+def _updates(change: Change) -> Iterator[_TradeUpdate]:
     """A replace ends one order and starts another, so it has two updates."""
     order = change.order
     report = change.report
@@ -422,11 +449,11 @@ def _updates(change: Change) -> Iterator[dict[str, Any]]:
             "position_qty": None if change.position is None else str(change.position),
         }
     elif kind in (CANCELED, REJECTED):
-        yield _update(STATUS_NAMES[order.status], order) | _reason_of(change)
+        yield _with_reason(_update(STATUS_NAMES[order.status], order), change)
     elif kind not in (DELAYED, RELEASED):  # no field of Alpaca's order changes with these
         is_new = kind in (ACCEPTED, REPLACED, ACTIVATED)
         name = "restated" if not is_new else "held" if order.is_held else "new"
-        yield _update(name, order) | _reason_of(change)
+        yield _with_reason(_update(name, order), change)
         if kind == REPLACED and order.status == OrdStatus.FILLED:
             # The new quantity has traded already. Clients end an order only at a final event.
             update = _update("fill", order)
@@ -434,21 +461,23 @@ def _updates(change: Change) -> Iterator[dict[str, Any]]:
             yield update | {"price": price, "qty": "0", "position_qty": None}
 
 
-def _reason_of(change: Change) -> dict[str, str]:
-    """Why a linked order is lowered or canceled, or another order has given way to an exit."""
+def _with_reason(update: _TradeUpdate, change: Change) -> _TradeUpdate:
+    """Add why a linked order is lowered or canceled, or another order has given way to an exit."""
     report = change.report
     reason = report.reason if isinstance(report, OrderCanceled | OrderReduced) else 0
     of_positions = CancelReason.SHARES_CLOSED_TWICE, CancelReason.POSITION_REDUCED
     is_of_exits = change.order.link or reason in of_positions
-    return {"reason": CancelReason(reason).name} if reason and is_of_exits else {}
+    if reason and is_of_exits:
+        update["reason"] = CancelReason(reason).name
+    return update
 
 
-def _update(event: str, order: Order) -> dict[str, Any]:
+def _update(event: str, order: Order) -> _TradeUpdate:
     answer = order_answer(order)
     return {"event": event, "timestamp": answer["updated_at"], "order": answer}
 
 
-def _message(stream: str, data: dict[str, Any]) -> bytes:
+def _message(stream: str, data: Mapping[str, object]) -> bytes:
     return _to_json({"stream": stream, "data": data})
 
 

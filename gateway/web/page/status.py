@@ -8,14 +8,18 @@ from __future__ import annotations
 
 import asyncio
 from collections import deque
-from collections.abc import Awaitable, Callable, Collection
+from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping
 from datetime import UTC
-from typing import Any, Final, Protocol
+from typing import TYPE_CHECKING, Any, Final, NotRequired, Protocol, TypedDict
 
 from replicated_exchange.cluster.clocks.ticks import next_tick
 from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.node_status import NodeStatus
 from replicated_exchange.cluster.tools.topology import topology
 from replicated_exchange.oms.queries import catalog
+
+if TYPE_CHECKING:
+    from replicated_exchange.oms import answers
 
 AGE_S: Final = 1.0
 WATCH_S: Final = 0.5
@@ -31,6 +35,83 @@ STATES: Final = {
     "AUCTION_CALL": "AUCTION",
 }
 """Of an instrument, as market data names them; all others are HALTED."""
+
+
+class Placed(TypedDict, total=False):
+    """A row of the operations page names its partition if the exchange has several."""
+
+    partition: int
+
+
+class Failover(Placed):
+    """With several partitions, a node is named as in "1/3"."""
+
+    timestamp: str
+    fromNode: int | str
+    toNode: int | str
+
+
+class StageLatency(Placed):
+    stage: str
+    p50Us: float
+    p99Us: float
+
+
+class FeedLine(Placed):
+    line: str
+    missed: int
+
+
+class FeedState(TypedDict):
+    sequence: int
+    missing: int
+    problem: str | None
+    lines: list[FeedLine]
+
+
+class _LineStatus(TypedDict):
+    missed: int
+
+
+class MarketDataStatus(TypedDict):
+    """The keys that the pages read in /status of a market-data process."""
+
+    sequence: int
+    missing: int
+    ready: bool
+    not_ready: str | None
+    lines: dict[str, _LineStatus]
+
+
+class VoterRow(TypedDict):
+    """A node that does not answer has no `role`, and lacks the optional keys."""
+
+    node: int
+    role: str | None
+    ready: bool
+    term: NotRequired[int]
+    logIndex: NotRequired[int]
+    lagEntries: NotRequired[int]
+    uptimeS: NotRequired[int]
+    warnings: NotRequired[list[str]]
+
+
+class InstrumentState(TypedDict):
+    symbol: str
+    tradingState: str
+    reason: str
+
+
+class StatusAnswer(TypedDict):
+    """The JSON of /v1/status. `instruments` and `feed` are None if their source does not answer."""
+
+    timestamp: str
+    nodes: list[VoterRow]
+    failovers: list[Failover]
+    latency: list[StageLatency]
+    gateways: list[str]
+    instruments: list[InstrumentState] | None
+    feed: FeedState | None
 
 
 class Questions(Protocol):
@@ -49,7 +130,7 @@ class Failovers:
 
     def __init__(self, cluster: Questions) -> None:
         self._cluster = cluster
-        self.rows: deque[dict[str, Any]] = deque(maxlen=FAILOVERS_KEPT)
+        self.rows: deque[Failover] = deque(maxlen=FAILOVERS_KEPT)
 
     async def watch(self) -> None:
         """Note each change of the leader, until canceled."""
@@ -70,7 +151,7 @@ class ExchangeStatus:
         self,
         cluster: Questions,
         node_ids: Collection[int],
-        feed: Callable[[], Awaitable[dict[str, Any]]],
+        feed: Callable[[], Awaitable[MarketDataStatus]],
     ) -> None:
         """`feed` gets /status of the market-data process. It may raise."""
         self._cluster = cluster
@@ -79,22 +160,22 @@ class ExchangeStatus:
         self._feed = feed
         self._failovers = Failovers(cluster)
         self.watch = self._failovers.watch
-        self._newest: dict[str, Any] = {}
+        self._newest: StatusAnswer | None = None
         self._follower: int | None = None
         """The node that lists the instruments. With thousands of them, that would delay orders at
         the leader."""
         self._read_s = -AGE_S
         self._reading = asyncio.Lock()
 
-    async def read(self) -> dict[str, Any]:
+    async def read(self) -> StatusAnswer:
         """The state, at most AGE_S old."""
         async with self._reading:
-            if system.monotonic() - self._read_s >= AGE_S:
+            if self._newest is None or system.monotonic() - self._read_s >= AGE_S:
                 self._newest = await self._ask()
                 self._read_s = system.monotonic()
-        return self._newest
+            return self._newest
 
-    async def _ask(self) -> dict[str, Any]:
+    async def _ask(self) -> StatusAnswer:
         node_ids = sorted(self._node_ids)
         market, feed, *found = await asyncio.gather(
             catalog.MARKET.query(self._cluster.query, timeout_s=TIMEOUT_S, node_id=self._follower),
@@ -105,8 +186,7 @@ class ExchangeStatus:
             ),
             return_exceptions=True,
         )
-        statuses = dict(zip(node_ids, found, strict=True))
-        known = {each: status for each, status in statuses.items() if isinstance(status, dict)}
+        known = answered(node_ids, found)
         leader = max(
             (status for status in known.values() if status["role"] == "leader"),
             key=lambda status: int(status["term"]),
@@ -126,7 +206,13 @@ class ExchangeStatus:
         }
 
 
-def _close_follower(statuses: dict[int, Any], leader: Any) -> int | None:
+def answered(node_ids: Iterable[int], results: Iterable[Any]) -> dict[int, NodeStatus]:
+    """The statuses among the results of asking these nodes. The others are exceptions."""
+    by_node = dict(zip(node_ids, results, strict=True))
+    return {each: by_node[each] for each in by_node if isinstance(by_node[each], dict)}
+
+
+def _close_follower(statuses: Mapping[int, NodeStatus], leader: NodeStatus | None) -> int | None:
     if leader is None:
         return None
     oldest = leader["last_log_index"] - _CLOSE_ENTRIES
@@ -134,7 +220,7 @@ def _close_follower(statuses: dict[int, Any], leader: Any) -> int | None:
     return next((node_id for node_id in close if statuses[node_id] is not leader), None)
 
 
-def _node(node_id: int, status: Any, leader: Any) -> dict[str, Any]:
+def _node(node_id: int, status: NodeStatus | None, leader: NodeStatus | None) -> VoterRow:
     if status is None:
         return {"node": node_id, "role": None, "ready": False}
     lag = 0 if leader is None else max(0, leader["last_log_index"] - status["last_log_index"])
@@ -150,7 +236,7 @@ def _node(node_id: int, status: Any, leader: Any) -> dict[str, Any]:
     }
 
 
-def latency_by_stage(leader: Any) -> list[dict[str, Any]]:
+def latency_by_stage(leader: NodeStatus | None) -> list[StageLatency]:
     """Of the stages of a command in the leader, in the order in which it passes them."""
     if leader is None:
         return []
@@ -160,7 +246,7 @@ def latency_by_stage(leader: Any) -> list[dict[str, Any]]:
     ]
 
 
-def _instruments(market: Any) -> list[dict[str, Any]]:
+def _instruments(market: answers.Market) -> list[InstrumentState]:
     return [
         {
             "symbol": each["symbol"],
@@ -171,14 +257,13 @@ def _instruments(market: Any) -> list[dict[str, Any]]:
     ]
 
 
-def feed_lines(feed: dict[str, Any]) -> dict[str, Any]:
+def feed_lines(feed: MarketDataStatus) -> FeedState:
     """The state of the feed, from /status of the market-data process."""
-    lines = [{"line": name, "missed": line["missed"]} for name, line in feed["lines"].items()]
     return {
         "sequence": feed["sequence"],
         "missing": feed["missing"],
         "problem": feed["not_ready"],
-        "lines": lines,
+        "lines": [{"line": name, "missed": line["missed"]} for name, line in feed["lines"].items()],
     }
 
 

@@ -106,7 +106,7 @@ class PartitionedStatusHandlers(TradingStatusHandlers):
     async def state(self, call: Call) -> Json:
         """GET /v1/status: that of home, and those of all partitions."""
         found = await asyncio.gather(*(each.read() for each in self.states))
-        return found[HOME] | {"partitions": [{"partition": n} | x for n, x in enumerate(found)]}
+        return {**found[HOME], "partitions": [{"partition": n, **x} for n, x in enumerate(found)]}
 
     async def status(self, call: Call) -> PartitionedStatus:
         links, symbol = self._links, call.query.symbol

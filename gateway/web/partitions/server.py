@@ -26,6 +26,7 @@ from replicated_exchange.gateway.http.tokens import Tokens, read_or_make_key
 from replicated_exchange.gateway.http.user_directory import UserDirectory
 from replicated_exchange.gateway.metrics import GatewayMetrics, Gauge
 from replicated_exchange.gateway.process import ClusterFactory
+from replicated_exchange.gateway.session_facts import WebSessionFacts
 from replicated_exchange.gateway.web.accounts import Accounts
 from replicated_exchange.gateway.web.alpaca.portfolio_history import PortfolioHistoryHandlers
 from replicated_exchange.gateway.web.journal import Journal
@@ -309,7 +310,7 @@ class PartitionedWebSite(WebSite):
         for each in self.links:
             each.entry.abandon()
 
-    def session_facts(self) -> list[dict[str, Any]]:
+    def session_facts(self) -> list[WebSessionFacts]:
         rows = super().session_facts()
         for row in rows:
             parts = (x.entry.journal.orders.accounts.get(row["account"]) for x in self.further)
