@@ -22,7 +22,7 @@ class Loss(TypedDict, total=False):
     lostHistory: str
 
 
-class NodeState(Loss):
+class NodeState(Loss, Placed):
     """A node that does not answer has no `role`, and lacks the optional keys."""
 
     node: int
@@ -38,7 +38,7 @@ class NodeState(Loss):
     warnings: list[str]
 
 
-class NodeRow(NodeState, Placed):
+class NodeRow(NodeState):
     isVoter: bool
     site: str | None
 

@@ -6,6 +6,8 @@ log shows who has read them. No address is part of a URL.
 
 from __future__ import annotations
 
+from collections.abc import Mapping
+from typing import Any
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Annotated, Final, Literal, NamedTuple, TypedDict, Unpack
 
@@ -45,13 +47,6 @@ class AddressQuestion(TypedDict, total=False):
     address: str
 
 
-class AddressAnswer(TypedDict, total=False):
-    """It has the one key that the question asks for."""
-
-    addresses: dict[str, str]
-    digest: str
-
-
 class SignupState(answers.Invitations):
     mode: str
     accounts: int
@@ -80,7 +75,7 @@ class SignupSite(NamedTuple):
     raises ConnectionError."""
 
     public_url: str
-    ask_addresses: Callable[[AddressQuestion], Awaitable[AddressAnswer]]
+    ask_addresses: Callable[[AddressQuestion], Awaitable[Mapping[str, Any]]]
 
 
 class CustomersQuery(PageQuery):
@@ -144,12 +139,13 @@ class Signups:
     async def _show(self, call: Call) -> SignupState:
         facts = await self._facts.ask(catalog.SIGNUPS)
         rules = SignupRules(*facts["rules"])
+        invitations = await self._facts.ask(catalog.INVITATIONS, call.query.first)
         return {
             "mode": facts["mode"] if self._site else "off",
             "accounts": facts["accounts"],
             "max_accounts": rules.max_accounts,
             "cash": rules.cash,
-            **await self._facts.ask(catalog.INVITATIONS, call.query.first),
+            **invitations,
         }
 
     async def _page(self, call: Call) -> answers.Customers:
@@ -202,17 +198,18 @@ class Signups:
             note=asked.note.strip(),
             has_ranking=asked.ranking,
         )
-        made = {"id": invitation_id(digest), "code": code, "link": f"{url}/#invitation={code}"}
+        code_id = invitation_id(digest)
         outcome = await self._actions.give(
-            call, wire.trimmed(command), lambda _: f"code {made['id']} is made"
+            call, wire.trimmed(command), lambda _: f"code {code_id} is made"
         )
-        return NewInvitation(**msgspec.structs.asdict(outcome), **made)
+        link = f"{url}/#invitation={code}"
+        return NewInvitation(**msgspec.structs.asdict(outcome), id=code_id, code=code, link=link)
 
     async def _revoke(self, call: Call) -> Outcome:
         command = RevokeInvitation(CommandKind.REVOKE_INVITATION, call.body.id)
         return await self._actions.give(call, command, lambda _: f"code {call.body.id} is revoked")
 
-    async def _ask(self, **question: Unpack[AddressQuestion]) -> AddressAnswer:
+    async def _ask(self, **question: Unpack[AddressQuestion]) -> Mapping[str, Any]:
         try:
             return await self._enabled().ask_addresses(question)
         except ConnectionError as error:

@@ -76,11 +76,11 @@ def calls(config: Config, start: str, end: str | None, as_csv: bool, **wanted: A
 
 
 def _rows(
-    lines: Iterator[dict[str, Any]], zone: tzinfo, user: str, address: str, changes: bool
+    lines: Iterator[access_files.ReadLine], zone: tzinfo, user: str, address: str, changes: bool
 ) -> Iterator[dict[str, Any]]:
     for line in lines:
         time = datetime.fromisoformat(line["time"]).astimezone(zone).isoformat("T", "milliseconds")
-        row = {name: line.get(name) for name in _FIELDS} | {"time": time}
+        row: dict[str, Any] = {name: line.get(name) for name in _FIELDS} | {"time": time}
         if row["event"] == "lost":
             warn(f"{row['process']} has lost {line['count']:,} lines before {time}")
         elif row["event"] == "removed":

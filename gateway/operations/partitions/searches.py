@@ -31,6 +31,8 @@ from replicated_exchange.gateway.operations.partitions.sources import MISSING, P
 
 T = TypeVar("T")
 Row = dict[str, Any]
+_Page = Mapping[str, Any]
+"""FoundTrades or StoredOrders, for the code that is given the key of their rows."""
 Cursor = Annotated[str, Meta(max_length=200)]
 _ENDED: Final = "end"
 _AWAY: Final = (Code.EXCHANGE_AWAY, Code.NO_POST_TRADE)
@@ -93,7 +95,7 @@ class Searches:
             if page["next"] is not None:
                 following = f"{number},{page['next']}"
                 break
-        total = None if call.query.after else sum(each["total"] for each in pages.values())
+        total = None if call.query.after else sum(each["total"] or 0 for each in pages.values())
         return {"orders": rows, "total": total, "next": following, **missing}
 
     async def _order(self, call: Call) -> Row:
@@ -105,7 +107,7 @@ class Searches:
         return {"orders": rows, "is_complete": is_complete, **_reach(pages.values()), **missing}
 
     async def _trades(self, call: Call) -> Row:
-        def read(number: int, before: int, most: int) -> Awaitable[Row]:
+        def read(number: int, before: int, most: int) -> Awaitable[_Page]:
             own = convert(asdict(call.query) | {"before": before}, TradesQuery)
             return self._lookups[number].trades(replace(call, query=own), most)
 
@@ -114,7 +116,7 @@ class Searches:
         return found | _reach(pages)
 
     async def _stored_orders(self, call: Call) -> Row:
-        def read(number: int, before: int, most: int) -> Awaitable[Row]:
+        def read(number: int, before: int, most: int) -> Awaitable[_Page]:
             own = convert(asdict(call.query) | {"before": before}, StoredOrdersQuery)
             return self._officers[number].orders(replace(call, query=own), most)
 
@@ -131,8 +133,8 @@ class Searches:
         key: str,
         cursor: str,
         places: Sequence[int],
-        read: Callable[[int, int, int], Awaitable[Row]],
-    ) -> tuple[list[Row], Row]:
+        read: Callable[[int, int, int], Awaitable[_Page]],
+    ) -> tuple[list[_Page], Row]:
         """The page of each partition, and the joint page. `read` takes a partition, its `before`
         and the number of rows. Only a partition knows where its next page starts, so one whose rows
         do not all fit is read again."""
@@ -147,7 +149,7 @@ class Searches:
         fitting = [number for number, _ in islice(_by_time(key, pages), ROWS)]
         for number, page in pages.items():
             if page[key] and number not in fitting:
-                pages[number] = page | {key: []}
+                pages[number] = {**page, key: []}
                 continue
             if (count := fitting.count(number)) < len(page[key]):
                 pages[number] = await read(number, int(befores[number]), count)
@@ -161,7 +163,7 @@ class Searches:
         }
 
 
-def _by_time(key: str, pages: Mapping[int, Row]) -> Iterable[tuple[int, Row]]:
+def _by_time(key: str, pages: Mapping[int, _Page]) -> Iterable[tuple[int, Row]]:
     lists = [[(number, row) for row in page[key]] for number, page in pages.items()]
     return heapq.merge(*lists, key=lambda each: each[1]["time_ns"], reverse=True)
 
@@ -186,7 +188,7 @@ async def _of_each(
     return found, {MISSING: list(away)} if away else {}
 
 
-def _reach(pages: Iterable[Row]) -> Row:
+def _reach(pages: Iterable[_Page]) -> Row:
     """The search is complete back to the latest time at which a partition has stopped."""
     pages = list(pages)
     return {
