@@ -17,6 +17,7 @@ from replicated_exchange.cluster.client import ClusterClient, ConnectionState
 from replicated_exchange.cluster.errors import ClientRefused
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.machine.timings import percentile_us
+from replicated_exchange.cluster.node_status import NodeStatus
 from replicated_exchange.cluster.reader import EventReader
 from replicated_exchange.cluster.spares import IS_READY
 from replicated_exchange.cluster.tools import admin
@@ -142,7 +143,7 @@ class Monitor:
         answers = await admin.ask_each(self._nodes, "ping", _TIMEOUT_S, self._options["tls"])
         return [str(each) for each in answers.values() if isinstance(each, Exception)]
 
-    def _node(self, node_id: int, nodes: Mapping[int, Facts], measured: Measurement) -> Facts:
+    def _node(self, node_id: int, nodes: Mapping[int, NodeStatus], measured: Measurement) -> Facts:
         if (status := nodes.get(node_id)) is None:
             return {"node_id": node_id, "reachable": False}
         kept = ("role", "term", "commit_index", "event_seq", "disk_free_bytes", "uptime_s")
@@ -150,7 +151,7 @@ class Monitor:
         return {
             "node_id": node_id,
             "reachable": True,
-            **{name: status[name] for name in kept},
+            **{name: status.get(name) for name in kept},
             "lag": max(commit_index - status["applied_index"], 0),
             "commands_per_s": _per_s(measured, f"commands.{node_id}"),
             "fsync_p99_us": self._durations(f"fsync.{node_id}")["p99_us"],
@@ -257,7 +258,7 @@ def _between(first: Mapping[float, float], last: Mapping[float, float]) -> Facts
     return facts
 
 
-def _warnings(nodes: Mapping[int, Facts], leader: Facts | None) -> list[str]:
+def _warnings(nodes: Mapping[int, NodeStatus], leader: NodeStatus | None) -> list[str]:
     """The leader knows most about the other nodes."""
     of_each = [
         f"node {node_id}: {sentence}"
@@ -266,4 +267,5 @@ def _warnings(nodes: Mapping[int, Facts], leader: Facts | None) -> list[str]:
             None, map(status.get, ("clock_warning", "disk_warning", "snapshot_problem"))
         )
     ]
-    return [*of_each, *(leader or next(iter(nodes.values()), {})).get("warnings", ())]
+    best = leader or next(iter(nodes.values()), None)
+    return [*of_each, *(best.get("warnings", ()) if best else ())]

@@ -43,7 +43,6 @@ from replicated_exchange.gateway.operations.overview_parts import (
     ChangesPart,
     GatewayRow,
     LimitsPart,
-    Loss,
     MarketPart,
     NearLimitRow,
     NodeRow,
@@ -545,7 +544,6 @@ def _node(node_id: int, status: NodeStatus | None, leader: NodeStatus | None) ->
     offsets = {} if leader is None else leader["clock_offset_ms"]
     lost = exchange_facts(status).get("lost_history")
     of_loss = lost.get("text") if lost else None
-    loss: Loss = {"lostHistory": of_loss} if of_loss else {}
     is_leader = leader is not None and node_id == leader["node_id"]
     further_warnings = (
         status.get("clock_warning"),
@@ -553,7 +551,7 @@ def _node(node_id: int, status: NodeStatus | None, leader: NodeStatus | None) ->
         status.get("snapshot_problem"),
         status.get("signer_warning"),
     )
-    return {
+    state: NodeState = {
         "node": node_id,
         "role": status["role"],
         "isReady": leader is not None and _is_ready(status, leader),
@@ -564,12 +562,15 @@ def _node(node_id: int, status: NodeStatus | None, leader: NodeStatus | None) ->
         "diskFreeBytes": status["disk_free_bytes"],
         "clockOffsetMs": 0 if is_leader else offsets.get(str(node_id)),
         "uptimeS": int(status["uptime_s"]),
-        **loss,
+        "lostHistory": of_loss or "",
         "warnings": [
             *(each for each in status["warnings"] if each != of_loss),
             *filter(None, further_warnings),
         ],
     }
+    if not of_loss:
+        del state["lostHistory"]
+    return state
 
 
 def _is_ready(status: NodeStatus, leader: NodeStatus) -> bool:

@@ -16,13 +16,7 @@ if TYPE_CHECKING:
     from replicated_exchange.oms import answers
 
 
-class Loss(TypedDict, total=False):
-    """Only a node that knows of lost events has this key."""
-
-    lostHistory: str
-
-
-class NodeState(Loss, Placed):
+class NodeState(Placed):
     """A node that does not answer has no `role`, and lacks the optional keys."""
 
     node: int
@@ -35,6 +29,7 @@ class NodeState(Loss, Placed):
     diskFreeBytes: NotRequired[int]
     clockOffsetMs: NotRequired[float | None]
     uptimeS: NotRequired[int]
+    lostHistory: NotRequired[str]
     warnings: list[str]
 
 

@@ -6,10 +6,8 @@ log shows who has read them. No address is part of a URL.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from typing import Any
 from collections.abc import Awaitable, Callable, Mapping
-from typing import Annotated, Final, Literal, NamedTuple, TypedDict, Unpack
+from typing import Annotated, Any, Final, Literal, NamedTuple, TypedDict, Unpack
 
 import msgspec
 from msgspec import Meta, Struct

@@ -7,7 +7,7 @@ import shutil
 import textwrap
 from itertools import starmap
 from pathlib import Path
-from typing import Any, Final, NamedTuple
+from typing import Any, Final, NamedTuple, NotRequired
 
 import click
 
@@ -29,12 +29,21 @@ from replicated_exchange.exchange.terminal.output import (
     wants_json,
 )
 from replicated_exchange.exchange.terminal.table_style import Styled, styled
-from replicated_exchange.gateway.operations.described import described, outcome_text
+from replicated_exchange.gateway.operations.described import (
+    DescribedAction,
+    described,
+    outcome_text,
+)
 from replicated_exchange.oms.queries import catalog
 
 _LAST: Final = 50
 _ALL: Final = 1 << 63
 _COLUMNS: Final = ("time", "operator", "certificate", "action", "reason", "outcome")
+
+
+class _Row(DescribedAction):
+    time: str
+    partition: NotRequired[int]
 
 
 @cli.group(epilog="Example: exchange audit list")
@@ -80,11 +89,13 @@ def list_actions(config: Config, last: int | None, wants_all: bool, **options: A
     found = [(one, each) for each, actions in lists for one in actions]
     if places[1:]:
         found = sorted(found, key=lambda pair: pair[0].time_ns)[-count:]
-    rows = [
-        {"time": time_text(one.time_ns, calendar.zone), **described(one)}
-        | ({"partition": each.partition} if places[1:] else {})
-        for one, each in found
-    ]
+    rows: list[_Row] = []
+    for action, place in found:
+        time = time_text(action.time_ns, calendar.zone)
+        row: _Row = {"time": time, **described(action), "partition": place.partition}
+        if len(places) == 1:
+            del row["partition"]
+        rows.append(row)
     if options["as_csv"]:
         _print_csv(rows, has_partitions=bool(places[1:]))
     elif wants_json():
@@ -112,7 +123,7 @@ def _actions(config: Config, count: int, from_ns: int, to_ns: int, source: _Sour
     return actions
 
 
-def _print_csv(rows: list[dict[str, Any]], *, has_partitions: bool) -> None:
+def _print_csv(rows: list[_Row], *, has_partitions: bool) -> None:
     writer = csv.writer(streams.stdout(), lineterminator="\n")
     writer.writerow((*_COLUMNS, *["partition"] * has_partitions, "details"))
     for row in rows:
@@ -185,7 +196,7 @@ def _reaching_back(
     return wanted.of([one.action for one in with_details(found, of_nodes)])
 
 
-def _table_row(row: dict[str, Any]) -> dict[str, str]:
+def _table_row(row: _Row) -> dict[str, str]:
     added_by = f" (added by {row['added_by']})" if row["added_by"] else ""
     return {
         "time": row["time"],
