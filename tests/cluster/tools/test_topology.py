@@ -104,9 +104,9 @@ def test_observers_do_not_count_for_the_majority_on_the_operations_page() -> Non
         return facts | {"isVoter": number <= 3}
 
     nodes = [*map(node, NODES, ["leader", "standby", "follower", None, None, None])]
-    assert not list(_of_nodes({"nodes": nodes}))
+    assert not list(_of_nodes(nodes, ()))
     nodes = [*map(node, NODES, ["follower", None, None, *["observer"] * 3])]
-    assert "1 of 3 nodes answer, and 2 are needed" in next(_of_nodes({"nodes": nodes})).text
+    assert "1 of 3 nodes answer, and 2 are needed" in next(_of_nodes(nodes, ())).text
 
 
 def test_a_leader_of_two_sites_has_each_metric_that_alerts_and_dashboards_use() -> None:
