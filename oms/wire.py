@@ -42,6 +42,7 @@ class EventRecord(Record, Protocol):
 
 
 _Record = TypeVar("_Record", bound=Record)
+_Value = TypeVar("_Value")
 
 
 def _class_of(kind: CommandKind) -> Any:
@@ -154,3 +155,47 @@ def reader(command_class: type[_Record], *, may_omit: int = 0) -> Callable[[Comm
         return record
 
     return read_one
+
+
+def check_length(command: Command) -> None:
+    """Raise ValueError if a command lacks a field that is always sent, or has too many."""
+    command_class = COMMAND_CLASSES[command[0]]
+    most = len(command_class._fields)
+    if not most - len(optional_fields(command_class)) <= len(command) <= most:
+        raise ValueError(f"too many or not enough values to unpack in {command!r}")
+
+
+def has_optional_fields(command: Command) -> bool:
+    """Whether a plain command has any of its optional fields, even one with its default."""
+    command_class = COMMAND_CLASSES[command[0]]
+    return len(command) > len(command_class._fields) - len(optional_fields(command_class))
+
+
+def after_kind(command: Command) -> tuple[object, ...]:
+    """The fields that a command has after its kind."""
+    return command[1:]
+
+
+def replaced(command: Command, values: Mapping[str, object]) -> Command:
+    """Return a plain command with these values in the named fields. Its length stays."""
+    names = COMMAND_CLASSES[command[0]]._fields
+    fields = list(command)
+    for name, value in values.items():
+        fields[names.index(name)] = value
+    return tuple(fields)
+
+
+def is_summary_of(summary: Command, command: Command) -> bool:
+    """Whether the command of an OperatorActed stands for this one. It may have the length of a
+    table in place of the table."""
+    return len(summary) == len(command) and all(
+        kept == given or (isinstance(given, tuple) and kept == len(given))
+        for kept, given in zip(summary, command, strict=True)
+    )
+
+
+def filled(value: _Value | None) -> _Value:
+    """A setting of an operator's command as its handler gets it. The sender may give None, but
+    oms/operators/changes.py has put the present value there."""
+    assert value is not None, "a setting has reached its handler without a value"
+    return value

@@ -26,8 +26,30 @@ from replicated_exchange.oms.accounts.limits import (
 )
 from replicated_exchange.oms.accounts.quote_guard import QuoteGuard, QuoteRules, quote_problems
 from replicated_exchange.oms.accounts.statuses import Party
-from replicated_exchange.oms.commands import Command, QueryAccount, QueryPositions, split_account
-from replicated_exchange.oms.events import BookingReason, Event, EventKind
+from replicated_exchange.oms.commands import (
+    Command,
+    FullAdjustCash,
+    FullAdjustPositions,
+    FullTransferAssets,
+    LocateShares,
+    ProtectQuotes,
+    QueryAccount,
+    QueryPositions,
+    SetAccountTypes,
+    SetLimits,
+    SetSecurities,
+    SetStatus,
+    StartLedger,
+    split_account,
+)
+from replicated_exchange.oms.events import (
+    BookingReason,
+    CashAdjusted,
+    Event,
+    EventKind,
+    LimitsSet,
+    PositionsAdjusted,
+)
 from replicated_exchange.oms.handlers.queries import POSITION_UNITS, charge, in_parts
 from replicated_exchange.oms.price import format_amount
 from replicated_exchange.oms.state.exchange_state import ExchangeState
@@ -56,6 +78,7 @@ from replicated_exchange.oms.trading.payouts import (
 )
 from replicated_exchange.oms.trading.records import define_accounts
 from replicated_exchange.oms.trading.risk import price_to_hold
+from replicated_exchange.oms.wire import filled
 
 POSITIONS_LISTED = 500
 """Most positions in one answer to QueryPositions. An account with more must query by symbol."""
@@ -115,7 +138,7 @@ def refusal_of_limits(state: ExchangeState, sums: DaySums, limits: Limits) -> st
     return refusal_by_orders(state, sums.name, "gets its first limit on a concentration or sector")
 
 
-def start_ledger(state: ExchangeState, command: Command) -> list[Event]:
+def start_ledger(state: ExchangeState, command: StartLedger) -> list[Event]:
     if state.ledger is not None or not state.is_loaded:
         return []
     if any(listing.trading_state not in CLOSED_STATES for listing in state.listings.values()):
@@ -126,12 +149,11 @@ def start_ledger(state: ExchangeState, command: Command) -> list[Event]:
     return open_ledger(state, command)
 
 
-def open_ledger(state: ExchangeState, command: Command) -> list[Event]:
-    _, revalue_ns, rows = command
-    state.ledger = Ledger(max(revalue_ns, 0), lends_at_marks=state.rules.lends_at_marks)
+def open_ledger(state: ExchangeState, command: StartLedger) -> list[Event]:
+    state.ledger = Ledger(max(command.revalue_ns, 0), lends_at_marks=state.rules.lends_at_marks)
     state.note_limit_shares()
     state.bookings.is_opened = False  # the accounts get types, and their balances start here
-    opened = add_to_ledger(state, state.accounts.values(), rows)
+    opened = add_to_ledger(state, state.accounts.values(), command.accounts)
     for listing in state.listings.values():
         state.watch_listing(listing)
     for session in state.sessions.values():
@@ -163,35 +185,36 @@ def add_to_ledger(
     return events
 
 
-def set_account_types(state: ExchangeState, command: Command) -> list[Event]:
-    _, rows = command
+def set_account_types(state: ExchangeState, command: SetAccountTypes) -> list[Event]:
     ledger = ledger_of(state)
-    for name, account_type in rows:
+    for name, account_type in command.accounts:
         find("account", name, ledger.accounts)
         if account_type not in tuple(AccountType):
             raise RefusedError(f"{account_type} is no type of account")
         problem = refusal_of_type(ledger.accounts[name], account_type, state.rest_of(name))
         if problem and state.rules.explains_balances:
             raise RefusedError(problem)
-    for name, account_type in rows:
+    for name, account_type in command.accounts:
         ledger.accounts[name].set_type(int(account_type))
         ledger.accounts[name].review()
-    return define_accounts(state, (name for name, _ in rows))
+    return define_accounts(state, (name for name, _ in command.accounts))
 
 
-def check_reference(state: ExchangeState, command: Command) -> None:
+def check_reference(
+    state: ExchangeState, command: FullAdjustCash | FullAdjustPositions | FullTransferAssets
+) -> None:
     refuse_if(payments.refusal_by_reference(state, command))
 
 
-def check_import(state: ExchangeState, command: Command) -> None:
+def check_import(state: ExchangeState, command: FullAdjustPositions) -> None:
     check_reference(state, command)
     refuse_if(payments.refusal_by_limit(state, command))
 
 
-def check_payment(state: ExchangeState, command: Command) -> AccountState:
+def check_payment(state: ExchangeState, command: FullAdjustCash) -> AccountState:
     """The account of an AdjustCash that can be booked now, or RefusedError."""
-    _, name, amount, *_ = command
-    account = _account(state, name)
+    amount = command.amount
+    account = _account(state, command.account)
     check_reference(state, command)
     if payments.lacks_room(state, account, "", amount):
         raise RefusedError(f"{format_amount(amount)} is more than can be counted")
@@ -202,17 +225,21 @@ def check_payment(state: ExchangeState, command: Command) -> AccountState:
     return account
 
 
-def adjust_cash(state: ExchangeState, command: Command) -> list[Event]:
-    _, name, amount, *_ = command
+def adjust_cash(state: ExchangeState, command: FullAdjustCash) -> list[Event]:
     account = check_payment(state, command)
     payments.remember(state, command)
-    reason = BookingReason.DEPOSIT if amount > 0 else BookingReason.WITHDRAWAL
-    booked = book_reversibly(state, account, reason, amount, note=payments.reference_in(command))
-    return [(int(EventKind.CASH_ADJUSTED), "", name, amount, clamped(account.cash)), *booked]
+    reason = BookingReason.DEPOSIT if command.amount > 0 else BookingReason.WITHDRAWAL
+    booked = book_reversibly(state, account, reason, command.amount, note=command.reference)
+    return [
+        CashAdjusted(
+            EventKind.CASH_ADJUSTED, "", command.account, command.amount, clamped(account.cash)
+        ),
+        *booked,
+    ]
 
 
-def adjust_positions(state: ExchangeState, command: Command) -> list[Event]:
-    rows, note = command[1], payments.reference_in(command)
+def adjust_positions(state: ExchangeState, command: FullAdjustPositions) -> list[Event]:
+    rows = command.positions
     if state.rules.explains_balances:
         ledger_of(state)  # refuses a command without rows, too
     changes: list[tuple[Position, int, int]] = []
@@ -235,49 +262,59 @@ def adjust_positions(state: ExchangeState, command: Command) -> list[Event]:
         problem := refusal_of_deliveries(state, (row[:3] for row in rows))
     ):
         raise RefusedError(problem)
-    is_forced = any(command[5:])
-    if state.rules.pays_out_at_cost and not is_forced:
+    if state.rules.pays_out_at_cost and not command.force:
         refuse_if(refusal_of_shorts(state, (change[:2] for change in changes)))
     payments.remember(state, command)
     booked: list[Event] = []
     for position, quantity, cost in changes:
         reason = BookingReason.SHARES_IN if quantity > 0 else BookingReason.SHARES_OUT
         delivery = position.security, quantity, cost
-        booked += book_reversibly(state, position.account, reason, 0, delivery, note=note)
+        booked += book_reversibly(
+            state, position.account, reason, 0, delivery, note=command.reference
+        )
     reported = report_positions(state, (position for position, _, _ in changes))
-    return [(int(EventKind.POSITIONS_ADJUSTED), "", len(changes)), *booked, *reported]
+    return [
+        PositionsAdjusted(EventKind.POSITIONS_ADJUSTED, "", positions=len(changes)),
+        *booked,
+        *reported,
+    ]
 
 
-def set_limits(state: ExchangeState, command: Command) -> list[Event]:
-    _, setter, scope, name, values = command
+def set_limits(state: ExchangeState, command: SetLimits) -> list[Event]:
+    scope = command.scope
+    name = command.name
     ledger = ledger_of(state)
     counts = LIMIT_COUNTS if state.rules.limits_the_day_loss else LIMIT_COUNTS[:1]
-    if setter not in tuple(Setter) or len(values) not in counts:
+    if command.setter not in tuple(Setter) or len(command.limits) not in counts:
         raise RefusedError("the limits come from a program of another release")
+    values = [filled(each) for each in command.limits]
     if problems := limit_problems(scope, values):
         raise RefusedError("; ".join(problems))
     sums = find(Scope(scope).name.lower(), name, ledger.sums_of(scope))
-    before = ledger.limits.get((scope, name), {}).get(setter, NO_LIMITS)
+    before = ledger.limits.get((scope, name), {}).get(command.setter, NO_LIMITS)
     limits = before.replaced_by(values)
-    ledger.set_limits(int(scope), name, int(setter), limits)
+    ledger.set_limits(int(scope), name, int(command.setter), limits)
     if state.partitions.peers and (limits.max_net_value or limits.max_day_loss):
         state.summaries.has_limits = True
     if scope == Scope.FIRM:
         follow_loss_limit(state, sums)
     ledger.touched += islice(ledger.accounts_in(sums), 1)  # usage may already exceed the new limit
-    return [(int(EventKind.LIMITS_SET), "", int(scope), name, sums.limits.values())]
+    return [LimitsSet(EventKind.LIMITS_SET, "", int(scope), name, limits=sums.limits.values())]
 
 
-def set_status(state: ExchangeState, command: Command) -> list[Event]:
-    _, scope, name, symbol, status = command
-    party, competition = checked_party(state, scope, name, symbol, status), state.competition
-    is_team = scope == Scope.ACCOUNT and not symbol and name in competition.teams
-    if is_team and competition.has_ended and status != Status.HALTED:
+def set_status(state: ExchangeState, command: SetStatus) -> list[Event]:
+    name = command.name
+    party, competition = (
+        checked_party(state, command.scope, name, command.symbol, command.status),
+        state.competition,
+    )
+    is_team = command.scope == Scope.ACCOUNT and not command.symbol and name in competition.teams
+    if is_team and competition.has_ended and command.status != Status.HALTED:
         raise RefusedError(
             f"round {competition.round} has ended, so {name} stays halted: change its status after "
             "`exchange competition reset`"
         )
-    return put_ordered_status(state, party, int(status))
+    return put_ordered_status(state, party, int(command.status))
 
 
 def checked_party(state: ExchangeState, scope: int, name: str, symbol: str, status: int) -> Party:
@@ -299,36 +336,38 @@ def checked_party(state: ExchangeState, scope: int, name: str, symbol: str, stat
     return Party(int(scope), name, symbol)
 
 
-def set_securities(state: ExchangeState, command: Command) -> list[Event]:
-    _, rows = command
+def set_securities(state: ExchangeState, command: SetSecurities) -> list[Event]:
     ledger = ledger_of(state)
-    for symbol, sector, rate_bps, volume, _ in rows:
+    for symbol, sector, rate_bps, volume, _ in command.securities:
         find("instrument", symbol, ledger.securities)
-        if not 0 <= rate_bps <= _HIGHEST_RATE_BPS or not 0 <= volume <= HIGHEST_VALUE:
+        if not (
+            0 <= filled(rate_bps) <= _HIGHEST_RATE_BPS and 0 <= filled(volume) <= HIGHEST_VALUE
+        ):
             raise RefusedError(f"{symbol}: margin {rate_bps} or volume {volume} is out of range")
-        if len(sector) > _LONGEST_SECTOR:
+        if len(filled(sector)) > _LONGEST_SECTOR:
             raise RefusedError(f"{symbol}: a sector has at most {_LONGEST_SECTOR} characters")
-    for symbol, sector, rate_bps, volume, is_hard_to_borrow in rows:
+    for symbol, sector, rate_bps, volume, is_hard_to_borrow in command.securities:
         security = ledger.securities[symbol]
-        security.rate_bps, security.volume = rate_bps, volume
+        security.rate_bps = filled(rate_bps)
+        security.volume = filled(volume)
         security.is_hard_to_borrow = bool(is_hard_to_borrow)
-        ledger.change_terms(security, sector)
+        ledger.change_terms(security, filled(sector))
     restate_positions(state)
     return []
 
 
-def locate_shares(state: ExchangeState, command: Command) -> list[Event]:
-    _, name, symbol, quantity = command
-    account, security = _account(state, name), _security(state, symbol)
-    if not 0 <= quantity <= HIGHEST_VALUE:
-        raise RefusedError(f"{quantity} shares are not in 0..{HIGHEST_VALUE}")
-    account.position_in(security).located = quantity
+def locate_shares(state: ExchangeState, command: LocateShares) -> list[Event]:
+    account, security = _account(state, command.account), _security(state, command.symbol)
+    if not 0 <= command.quantity <= HIGHEST_VALUE:
+        raise RefusedError(f"{command.quantity} shares are not in 0..{HIGHEST_VALUE}")
+    account.position_in(security).located = command.quantity
     return []
 
 
-def protect_quotes(state: ExchangeState, command: Command) -> list[Event]:
-    _, name, symbol, rules = command
-    account = _account(state, name)
+def protect_quotes(state: ExchangeState, command: ProtectQuotes) -> list[Event]:
+    symbol = command.symbol
+    rules = command.rules
+    account = _account(state, command.account)
     if symbol:
         find("instrument", symbol, state.listings)
     if not rules:

@@ -7,7 +7,7 @@ from typing import Final
 
 from replicated_exchange.oms.accounts.limits import HIGHEST_VALUE
 from replicated_exchange.oms.commands import Command, CommandKind, SellOut
-from replicated_exchange.oms.events import BookingReason, Event, EventKind
+from replicated_exchange.oms.events import BookingReason, Event, EventKind, SharesSoldOut
 from replicated_exchange.oms.events.clearing import OF_THE_LEDGER
 from replicated_exchange.oms.handlers.accounts import RefusedError, ledger_of, refuse_if
 from replicated_exchange.oms.handlers.clearing import book_close_out, check_close_out
@@ -65,15 +65,18 @@ def _allow_again(state: ExchangeState, refused: set[bytes]) -> None:
         del references[key]
 
 
-def check_sell_out(state: ExchangeState, command: Command) -> None:
+def check_sell_out(state: ExchangeState, command: SellOut) -> None:
     """Until the ledger has stated the debts of the last run, the position is the only bound."""
-    _, name, symbol, quantity, *_ = SellOut(*command)
+    name = command.account
+    symbol = command.symbol
     check_close_out(state, command, "sell-out")
     debt, position = state.arrears.debts.get(name), ledger_of(state).accounts[name].positions
     if state.arrears.run_date and state.arrears.run_date == state.clearing.progress.run_date:
         unpaid = debt.purchases.get(symbol, 0) if debt else 0
-        refuse_if(refusal_of_sell_out(name, symbol, quantity, unpaid))
-    elif quantity > (held := max(position[symbol].quantity, 0) if symbol in position else 0):
+        refuse_if(refusal_of_sell_out(name, symbol, command.quantity, unpaid))
+    elif command.quantity > (
+        held := max(position[symbol].quantity, 0) if symbol in position else 0
+    ):
         facts = f"{name} has {held:,} {symbol}, and the ledger has not stated its debts yet"
         raise RefusedError(f"{facts}: sell out no more than that, or try again")
 
@@ -88,10 +91,12 @@ def refusal_of_sell_out(name: str, symbol: str, quantity: int, unpaid: int) -> s
     return f"{facts}: a sell-out of {quantity:,} would be more than that"
 
 
-def sell_out(state: ExchangeState, command: Command) -> list[Event]:
+def sell_out(state: ExchangeState, command: SellOut) -> list[Event]:
     """It counts at once, so that the same shares cannot be sold twice."""
-    _, name, symbol, quantity, price, _ = SellOut(*command)
-    if (debt := state.arrears.debts.get(name)) and symbol in debt.purchases:
-        debt.purchases[symbol] = max(debt.purchases[symbol] - quantity, 0)
-    sold = int(EventKind.SHARES_SOLD_OUT), "", name, symbol, quantity, price
-    return [sold, *book_close_out(state, command, BookingReason.SELL_OUT, -quantity)]
+    symbol = command.symbol
+    if (debt := state.arrears.debts.get(command.account)) and symbol in debt.purchases:
+        debt.purchases[symbol] = max(debt.purchases[symbol] - command.quantity, 0)
+    sold = SharesSoldOut(
+        EventKind.SHARES_SOLD_OUT, "", command.account, symbol, command.quantity, command.price
+    )
+    return [sold, *book_close_out(state, command, BookingReason.SELL_OUT, -command.quantity)]

@@ -9,8 +9,12 @@ from __future__ import annotations
 
 from replicated_exchange.oms.accounts.cost import share
 from replicated_exchange.oms.accounts.ledger import AccountState
-from replicated_exchange.oms.commands import Command, TransferAssets
-from replicated_exchange.oms.events import BookingReason, Event, EventKind
+from replicated_exchange.oms.commands import (
+    BlockPayouts,
+    FullTransferAssets,
+    ReverseBooking,
+)
+from replicated_exchange.oms.events import BookingReason, Event, EventKind, PayoutsBlocked
 from replicated_exchange.oms.handlers.accounts import (
     RefusedError,
     check_reference,
@@ -28,7 +32,6 @@ from replicated_exchange.oms.trading.credit import refusal_of_payout, refusal_of
 from replicated_exchange.oms.trading.payments import (
     lacks_room,
     note_problem,
-    reference_in,
     refusal_by_balance,
     refusal_by_limit,
     refusal_by_total,
@@ -42,21 +45,23 @@ def _check_room(state: ExchangeState, account: AccountState, amount: int) -> Non
         raise RefusedError(f"{account.name} cannot count {format_amount(amount)} more")
 
 
-def check_transfer(state: ExchangeState, command: Command) -> None:
-    asked, ledger = TransferAssets(*command[:7]), ledger_of(state)
-    source, target = (find("account", name, ledger.accounts) for name in asked[1:3])
+def check_transfer(state: ExchangeState, command: FullTransferAssets) -> None:
+    ledger = ledger_of(state)
+    source, target = (
+        find("account", name, ledger.accounts) for name in (command.source, command.target)
+    )
     if source is target:
         raise RefusedError(f"{source.name} is both source and target: name two accounts")
-    refuse_if(note_problem(asked.note))
+    refuse_if(note_problem(command.note))
     check_reference(state, command)
-    if asked.amount > 0 and not (asked.symbol or asked.quantity):
-        refuse_if(refusal_of_cash_out(state, source, asked.amount))
-        _check_room(state, target, asked.amount)
-    elif asked.quantity > 0 and not asked.amount:
-        find("instrument", asked.symbol, ledger.securities)
+    if command.amount > 0 and not (command.symbol or command.quantity):
+        refuse_if(refusal_of_cash_out(state, source, command.amount))
+        _check_room(state, target, command.amount)
+    elif command.quantity > 0 and not command.amount:
+        find("instrument", command.symbol, ledger.securities)
         refuse_if(refusal_by_block(state, source.name))
-        refuse_if(refusal_of_removal(state, source, asked.symbol, asked.quantity))
-        refuse_if(refusal_by_balance(state, target, asked.symbol, asked.quantity))
+        refuse_if(refusal_of_removal(state, source, command.symbol, command.quantity))
+        refuse_if(refusal_by_balance(state, target, command.symbol, command.quantity))
     else:
         raise RefusedError("a transfer moves an amount above 0, or else at least one share")
     refuse_if(refusal_by_limit(state, command))
@@ -67,28 +72,29 @@ def transfer_note(direction: str, reference: str, note: str) -> str:
     return direction + f", reference {reference}" * bool(reference) + f": {note}" * bool(note)
 
 
-def transfer_assets(state: ExchangeState, command: Command) -> list[Event]:
+def transfer_assets(state: ExchangeState, command: FullTransferAssets) -> list[Event]:
     """Shares take their average cost with them, so neither account realizes a result."""
-    asked, ledger = TransferAssets(*command[:7]), ledger_of(state)
-    first, reference = state.bookings.last_number + 1, reference_in(command)
+    ledger = ledger_of(state)
+    first = state.bookings.last_number + 1
     remember(state, command)
-    security, cost = ledger.securities.get(asked.symbol), 0
+    security, cost = ledger.securities.get(command.symbol), 0
     if security is not None:
-        held = security.positions[asked.source]
-        cost = share(held.cost, asked.quantity, held.quantity)
+        held = security.positions[command.source]
+        cost = share(held.cost, command.quantity, held.quantity)
     events: list[Event] = []
     for name, sign, other_half, words in (
-        (asked.source, -1, first + 1, f"to {asked.target}"),
-        (asked.target, 1, first, f"from {asked.source}"),
+        (command.source, -1, first + 1, f"to {command.target}"),
+        (command.target, 1, first, f"from {command.source}"),
     ):
-        delivery = None if security is None else (security, sign * asked.quantity, sign * cost)
-        moved = BookingReason.TRANSFER, sign * asked.amount, delivery
-        note = transfer_note(words, reference, asked.note)
+        delivery = None if security is None else (security, sign * command.quantity, sign * cost)
+        moved = BookingReason.TRANSFER, sign * command.amount, delivery
+        note = transfer_note(words, command.reference, command.note)
         account = ledger.accounts[name]
         events += book_reversibly(state, account, *moved, other_half=other_half, note=note)
     if security is None:
         return events
-    return events + report_positions(state, (security.positions[name] for name in asked[1:3]))
+    positions = security.positions[command.source], security.positions[command.target]
+    return events + report_positions(state, positions)
 
 
 def halves_of(state: ExchangeState, number: int) -> list[Reversible]:
@@ -112,8 +118,8 @@ def halves_of(state: ExchangeState, number: int) -> list[Reversible]:
     return sorted(kept.reversible[each] for each in (number, booking.other_half) if each)
 
 
-def check_reversal(state: ExchangeState, command: Command) -> None:
-    _, number, force = command
+def check_reversal(state: ExchangeState, command: ReverseBooking) -> None:
+    number = command.number
     ledger = ledger_of(state)
     for half in halves_of(state, number):
         account = ledger.accounts[half.account]
@@ -132,7 +138,7 @@ def check_reversal(state: ExchangeState, command: Command) -> None:
             raise RefusedError(
                 f"open sales of {account.name} hold {sold:,} {half.symbol}: cancel them first"
             )
-        if not force and (problem := _refusal_of_return(state, account, half)):
+        if not command.force and (problem := _refusal_of_return(state, account, half)):
             raise RefusedError(f"{problem}. --force reverses the booking all the same")
 
 
@@ -150,10 +156,9 @@ def _refusal_of_return(state: ExchangeState, account: AccountState, half: Revers
     return refusal_of_payout(state, account, half.amount)
 
 
-def reverse_booking(state: ExchangeState, command: Command) -> list[Event]:
-    _, number, _ = command
+def reverse_booking(state: ExchangeState, command: ReverseBooking) -> list[Event]:
     ledger, events = ledger_of(state), []
-    for half in halves_of(state, number):
+    for half in halves_of(state, command.number):
         account, note = ledger.accounts[half.account], f"of booking {half.number}"
         state.bookings.remember(half._replace(reversed_by=state.bookings.last_number + 1))
         state.clearing.references.pop(half.correction, None)  # its break can be corrected again
@@ -174,18 +179,20 @@ def reverse_booking(state: ExchangeState, command: Command) -> list[Event]:
     return events
 
 
-def check_block(state: ExchangeState, command: Command) -> None:
-    _, name, is_blocked, note = command
-    find("account", name, ledger_of(state).accounts)
-    refuse_if(note_problem(note))
-    if not is_blocked and name not in state.bookings.blocks:
-        raise RefusedError(f"payouts of {name} are not blocked")
+def check_block(state: ExchangeState, command: BlockPayouts) -> None:
+    find("account", command.account, ledger_of(state).accounts)
+    refuse_if(note_problem(command.note))
+    if not command.is_blocked and command.account not in state.bookings.blocks:
+        raise RefusedError(f"payouts of {command.account} are not blocked")
 
 
-def block_payouts(state: ExchangeState, command: Command) -> list[Event]:
-    _, name, is_blocked, note = command
-    if is_blocked:
-        state.bookings.blocks[name] = note
+def block_payouts(state: ExchangeState, command: BlockPayouts) -> list[Event]:
+    if command.is_blocked:
+        state.bookings.blocks[command.account] = command.note
     else:
-        del state.bookings.blocks[name]
-    return [(int(EventKind.PAYOUTS_BLOCKED), "", name, bool(is_blocked), note)]
+        del state.bookings.blocks[command.account]
+    return [
+        PayoutsBlocked(
+            EventKind.PAYOUTS_BLOCKED, "", command.account, bool(command.is_blocked), command.note
+        )
+    ]

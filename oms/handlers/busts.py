@@ -10,9 +10,25 @@ from collections.abc import Iterable, Sequence
 from typing import Any, Final
 
 from replicated_exchange.matching.types import Side
+from replicated_exchange.oms import wire
 from replicated_exchange.oms.accounts.ledger import Ledger, Position
-from replicated_exchange.oms.commands import Command, CommandKind, ExecutedSide
-from replicated_exchange.oms.events import BustRefusal, Event, EventKind, OrderExecuted, OrdStatus
+from replicated_exchange.oms.commands import (
+    BustTrade,
+    BustTrades,
+    ExecutedSide,
+    FullBustTrades,
+)
+from replicated_exchange.oms.events import (
+    BustRefusal,
+    BustRefused,
+    Event,
+    EventKind,
+    ExecutionBusted,
+    OrderExecuted,
+    OrdStatus,
+    TradeBusted,
+)
+from replicated_exchange.oms.events.order_fields import OrderFields
 from replicated_exchange.oms.price import HIGHEST_PRICE
 from replicated_exchange.oms.state.exchange_state import ExchangeState
 from replicated_exchange.oms.state.operator_tasks import Findings
@@ -37,16 +53,19 @@ from replicated_exchange.oms.trading.special_trading import SpecialTrading
 from replicated_exchange.oms.trading.split_orders import shares_of_busted_entry
 
 _EXECUTION_BUSTED: Final = int(EventKind.EXECUTION_BUSTED)
-_BUST_REFUSED: Final = int(EventKind.BUST_REFUSED)
 
 
-def bust_trade(state: ExchangeState, command: Command) -> list[Event]:
-    _, match_number, reason = command
+def _refused(match_number: int, refusal: BustRefusal) -> BustRefused:
+    return BustRefused(EventKind.BUST_REFUSED, "", match_number, int(refusal))
+
+
+def bust_trade(state: ExchangeState, command: BustTrade) -> list[Event]:
+    match_number = command.match_number
     trades = state.trades
     if match_number in trades.busted:
-        return [(_BUST_REFUSED, "", match_number, int(BustRefusal.BUSTED_ALREADY))]
+        return [_refused(match_number, BustRefusal.BUSTED_ALREADY)]
     sides = [
-        _remembered_side(state, event_seq, OrderExecuted(*event))
+        _remembered_side(state, event_seq, wire.read(OrderExecuted, event))
         for event_seq, event in trades.find(match_number)
     ]
     # A BustTrades with wrong facts may have taken the shares of this trade off an order.
@@ -54,10 +73,10 @@ def bust_trade(state: ExchangeState, command: Command) -> list[Event]:
         state.rules.busts_reach_the_previous_day
         and not all(_is_possible(state, each) for each in sides)
     ):
-        return [(_BUST_REFUSED, "", match_number, int(BustRefusal.UNKNOWN_TRADE))]
+        return [_refused(match_number, BustRefusal.UNKNOWN_TRADE)]
     if refusal := refusal_of_reversal(state, sides):
-        return [(_BUST_REFUSED, "", match_number, int(refusal))]
-    events = _bust(state, sides, reason) + follow_busts(state, sides)
+        return [_refused(match_number, refusal)]
+    events = _bust(state, sides, command.reason) + follow_busts(state, sides)
     listing = state.listings[sides[0].symbol]
     _take_off_statistics(state, listing, sides[0])
     (counted,) = _surveyed(state) or _count(state, [_nothing_of(listing.symbol)])
@@ -65,10 +84,9 @@ def bust_trade(state: ExchangeState, command: Command) -> list[Event]:
     return events + correct_past_prices(state, sides) + reduce_exits(state, sides)
 
 
-def bust_trades(state: ExchangeState, command: Command) -> list[Event]:
-    _, rows, prices, reason, earlier = (*command, ()) if len(command) == 4 else command
+def bust_trades(state: ExchangeState, command: FullBustTrades) -> list[Event]:
     trades: dict[int, list[ExecutedSide]] = {}
-    for fields in rows:
+    for fields in command.sides:
         side = ExecutedSide(*fields)
         trades.setdefault(side.match_number, []).append(side)
     events: list[Event] = []
@@ -80,15 +98,15 @@ def bust_trades(state: ExchangeState, command: Command) -> list[Event]:
         if refusal is None and (refusal := refusal_of_reversal(state, sides)):
             standing.add(sides[0].symbol)
         if refusal is not None:
-            events.append((_BUST_REFUSED, "", match_number, int(refusal)))
+            events.append(_refused(match_number, refusal))
             continue
-        events += _bust(state, sides, reason)
+        events += _bust(state, sides, command.reason)
         busted += sides
         listing = state.listings[sides[0].symbol]
         if match_number > last_uncounted and listing.day.trade_count > 0:
             _take_off_statistics(state, listing, sides[0])
     events += follow_busts(state, busted)
-    told = _told(state, prices)
+    told = _told(state, command.prices)
     counted = _surveyed(state) or _count(state, told)
     are_all_void = all(number in state.trades.busted for number in trades)
     from_the_start = {row.symbol: row for row in counted[len(told) :] if are_all_void}
@@ -101,7 +119,8 @@ def bust_trades(state: ExchangeState, command: Command) -> list[Event]:
             _correct_prices(state, listing, kept.prices)
         elif all(0 <= price <= HIGHEST_PRICE for price in given.prices[1:]):
             _correct_prices(state, listing, day)
-    return events + correct_past_prices(state, busted, earlier) + reduce_exits(state, busted)
+    events += correct_past_prices(state, busted, command.earlier)
+    return events + reduce_exits(state, busted)
 
 
 def reduce_exits(state: ExchangeState, sides: Iterable[ExecutedSide]) -> list[Event]:
@@ -124,19 +143,21 @@ def reduce_exits(state: ExchangeState, sides: Iterable[ExecutedSide]) -> list[Ev
 
 
 def survey_prices(
-    state: ExchangeState, command: Command, findings: Findings, room: int
+    state: ExchangeState, command: BustTrade | BustTrades, findings: Findings, room: int
 ) -> tuple[Findings, int, bool]:
     """The survey of both commands: the prices of the day's trades without the busted ones.
     BustTrades has one row for each of its `prices`, and a further one if these are outdated."""
     if findings and findings[0] != state.trades.last_numbers:  # the day's trades are others now
         findings = ()
     rows = _rows_in(findings)
-    if command[0] == CommandKind.BUST_TRADE:
-        if not rows and (found := state.trades.find(command[1])):
-            rows = [_nothing_of(OrderExecuted(*found[0][1]).symbol)]
-        rows, units, is_done = count_further(state, rows, [command[1]], room)
+    if isinstance(command, BustTrade):
+        if not rows and (found := state.trades.find(command.match_number)):
+            _, executed = found[0]
+            rows = [_nothing_of(wire.read(OrderExecuted, executed).symbol)]
+        rows, units, is_done = count_further(state, rows, [command.match_number], room)
         return _as_findings(state, rows), units, is_done
-    told, sides = _told(state, command[2]), [ExecutedSide(*side) for side in command[1]]
+    told = _told(state, command.prices)
+    sides = [ExecutedSide(*side) for side in command.sides]
     void = {side.match_number: side.symbol for side in sides}
     if any(row.through < max(void, default=0) for row in told):  # which no verb sends
         return (), 0, True
@@ -252,9 +273,21 @@ def _bust(state: ExchangeState, sides: list[ExecutedSide], reason: str) -> list[
     order_ids = tuple(side.order_id for side in sides)
     bust = Bust(state.match_numbers.last, trade.last_qty, trade.last_price, order_ids)
     state.trades.add_bust(trade.match_number, bust)
-    facts = state.listings[trade.symbol], trade.match_number, trade.last_qty, trade.last_price
     busted += report_positions(state, changed)
-    return [reports.instrument_event(EventKind.TRADE_BUSTED, *facts, reason), *busted]
+    listing = state.listings[trade.symbol]
+    return [
+        TradeBusted(
+            EventKind.TRADE_BUSTED,
+            "",
+            listing.stock_locate,
+            listing.symbol,
+            trade.match_number,
+            quantity=trade.last_qty,
+            price=trade.last_price,
+            reason=reason,
+        ),
+        *busted,
+    ]
 
 
 def _bust_position(
@@ -274,31 +307,68 @@ def _bust_position(
 def _bust_order(state: ExchangeState, side: ExecutedSide) -> Event:
     """Remove the trade from an order and report it. The total of a live order falls by the busted
     shares, which are not reopened."""
-    end: tuple[int, ...] = (side.last_qty, side.last_price, side.match_number, side.event_seq)
-    if is_before_the_session(state, side.match_number):
-        end = (*end, 1)
     order = state.sessions[side.owner].known_order(side.order_id)
     if order is None:
-        return _report_of_forgotten(state, side, end)
+        return _execution_busted(state, side, _without_trade(state, side))
     order.record_bust(side.last_qty, side.last_price)
-    busted = reports.order_event(_EXECUTION_BUSTED, order, *end)
+    now = wire.read(OrderFields, reports.order_event(_EXECUTION_BUSTED, order))
+    busted = _execution_busted(state, side, now)
     state.venue_fills.note_order(busted)
     return reports.with_lasting_terms(busted, order, state.rules)
 
 
-def _report_of_forgotten(state: ExchangeState, side: ExecutedSide, end: tuple[int, ...]) -> Event:
-    """Report the order as of its last execution, minus this trade and others busted since. The
+def event_start(
+    kind: EventKind, order: OrderFields
+) -> tuple[int, str, str, int, str, str, int, int, int, int, int, int, int, int, int, int]:
+    """The first arguments of an order event's class. Their number is in the type, so that the type
+    checker can check the others."""
+    return (
+        kind, order.owner, order.cl_ord_id, order.order_id, order.account, order.symbol,
+        order.side, order.order_type, order.time_in_force, order.quantity, order.price,
+        order.cum_qty, order.leaves_qty, order.cum_value, order.ord_status,
+        order.order_reference_number,
+    )  # fmt: skip
+
+
+def _execution_busted(state: ExchangeState, side: ExecutedSide, order: OrderFields) -> Event:
+    busted = ExecutionBusted(
+        *event_start(EventKind.EXECUTION_BUSTED, order),
+        last_qty=side.last_qty,
+        last_price=side.last_price,
+        match_number=side.match_number,
+        execution_seq=side.event_seq,
+        days_before=int(is_before_the_session(state, side.match_number)),
+    )
+    return wire.trimmed(busted)
+
+
+def _without_trade(state: ExchangeState, side: ExecutedSide) -> OrderFields:
+    """A forgotten order as of its last execution, minus this trade and others busted since. The
     note of an order with fills at other venues also knows their busts."""
     noted = state.venue_fills.orders.get(side.order_id)
     if noted is not None and noted.cum_qty >= side.last_qty:
         noted = with_more_executed(as_forgotten(noted), -side.last_qty, side.last_price)
         state.venue_fills.note_order(noted)
-        return (_EXECUTION_BUSTED, *noted[1:], *end)
+        return noted
     quantity, value = state.trades.taken_off(side.order_id, side.last_match_number)
-    cum_qty = side.cum_qty - quantity - side.last_qty
-    cum_value = side.cum_value - value - side.last_qty * side.last_price
-    order = *side[1 : ExecutedSide._fields.index("cum_qty")], cum_qty, 0, cum_value
-    return (_EXECUTION_BUSTED, *order, int(OrdStatus.CANCELED), side.order_reference_number, *end)
+    return OrderFields(
+        kind=_EXECUTION_BUSTED,
+        owner=side.owner,
+        cl_ord_id=side.cl_ord_id,
+        order_id=side.order_id,
+        account=side.account,
+        symbol=side.symbol,
+        side=side.side,
+        order_type=side.order_type,
+        time_in_force=side.time_in_force,
+        quantity=side.quantity,
+        price=side.price,
+        cum_qty=side.cum_qty - quantity - side.last_qty,
+        leaves_qty=0,
+        cum_value=side.cum_value - value - side.last_qty * side.last_price,
+        ord_status=int(OrdStatus.CANCELED),
+        order_reference_number=side.order_reference_number,
+    )
 
 
 def _take_off_statistics(state: ExchangeState, listing: Listing, trade: ExecutedSide) -> None:

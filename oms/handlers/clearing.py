@@ -11,18 +11,41 @@ import re
 from collections import Counter
 from collections.abc import Iterable
 from functools import partial
-from typing import Final
+from typing import Final, TypeAlias
 
+from replicated_exchange.oms import wire
 from replicated_exchange.oms.accounts.ledger import AccountState
 from replicated_exchange.oms.commands import (
+    AnnounceDividend,
     BuyIn,
-    Command,
-    CommandKind,
+    CollectPenalties,
+    ExpectLedger,
     LendShares,
     NoteClearing,
+    SellOut,
+    SetClearingMember,
     SetClearingRules,
+    Settle,
 )
-from replicated_exchange.oms.events import BookingReason, Event, EventKind
+from replicated_exchange.oms.events import (
+    AllocatorSet,
+    BookingReason,
+    ClearingNoted,
+    ClearingSwitchesSet,
+    DividendAnnounced,
+    Event,
+    EventKind,
+    MarketMakerSet,
+    PenaltyCollected,
+    PenaltyRateSet,
+    SettlementCreditSet,
+    SettlementCycleSet,
+    SettlementHolidaysSet,
+    SettlementOrdered,
+    SettlementWeekendSet,
+    SharesBoughtIn,
+    SharesLent,
+)
 from replicated_exchange.oms.handlers.accounts import (
     HIGHEST_TRANSFER,
     RefusedError,
@@ -63,6 +86,10 @@ from replicated_exchange.oms.trading.payments import (
 from replicated_exchange.oms.trading.payouts import refusal_by_block, refusal_of_deliveries
 from replicated_exchange.oms.trading.settlement_cash import note_loan
 from replicated_exchange.oms.trading.settlement_fails import note_buy_in
+from replicated_exchange.oms.wire import filled
+
+_Booking: TypeAlias = LendShares | BuyIn | SellOut | CollectPenalties | NoteClearing
+"""The commands that are booked only once."""
 
 ROWS_TOGETHER: Final = 1_000
 """Most cycles, rates or accounts in one command."""
@@ -84,16 +111,16 @@ def _check_once(what: str, names: Iterable[object]) -> None:
             raise RefusedError(f"{what} {name or '(all)'} is named {count} times: name it once")
 
 
-def _identity(state: ExchangeState, command: Command) -> tuple[bytes, bytes]:
+def _identity(state: ExchangeState, command: _Booking) -> tuple[bytes, bytes]:
     """The digests of the reference and of the content of a command that ends with its reference.
     Without one, the content and the trading day identify the command."""
-    kind, *fields, reference = command
-    content = digest_of(int(kind), *fields)
+    *booked, reference = wire.up_to(command, "reference")
+    content = digest_of(*booked)
     return digest_of(reference or (content.hex(), state.books_before)), content
 
 
-def _check_new(state: ExchangeState, command: Command) -> None:
-    reference = command[-1]
+def _check_new(state: ExchangeState, command: _Booking) -> None:
+    reference = command.reference
     refuse_if(note_problem(reference).replace("note", "reference"))
     key, content = _identity(state, command)
     known = state.clearing.references.get(key)
@@ -110,18 +137,18 @@ def _check_new(state: ExchangeState, command: Command) -> None:
 # --- runs and rules -------------------------------------------------------------------------------
 
 
-def date_to_settle(state: ExchangeState, command: Command) -> int:
+def date_to_settle(state: ExchangeState, command: Settle) -> int:
     ledger_of(state)
     if state.operator or state.partitions.is_home:  # a run that home has made is postponed
         refuse_if(state.lost_history.refusal())
-    date: int = command[1] or next_run_date(state)
+    date = command.date or next_run_date(state)
     refuse_if(refusal_of_run(state, date))
     if state.operator and state.partitions.is_home and (wait := wait_of_runs(state)):
         raise RefusedError(f"{wait}: repeat the command when `exchange partitions check` passes")
     return date
 
 
-def settle(state: ExchangeState, command: Command) -> list[Event]:
+def settle(state: ExchangeState, command: Settle) -> list[Event]:
     date = date_to_settle(state, command)
     partitions = state.partitions
     if state.lost_history.waits or wait_of_runs(state):
@@ -132,8 +159,8 @@ def settle(state: ExchangeState, command: Command) -> list[Event]:
     state.recent_actions.settle(date)
     state.dividends.settle(date)
     settlement_receivables.note_run(state, date)
-    guarantee = (True,) if state.rules.guarantees_settlement else ()
-    return [(int(EventKind.SETTLEMENT_ORDERED), "", date, *guarantee)]
+    is_guaranteed = state.rules.guarantees_settlement
+    return [wire.trimmed(SettlementOrdered(EventKind.SETTLEMENT_ORDERED, "", date, is_guaranteed))]
 
 
 def _first_date(state: ExchangeState, symbol: str, date: int) -> int:
@@ -143,20 +170,20 @@ def _first_date(state: ExchangeState, symbol: str, date: int) -> int:
     return date or max((FIRST_DATE, clearing.progress.ended_date, *begun))
 
 
-def check_rules(state: ExchangeState, command: Command) -> None:
-    rules, clearing = SetClearingRules(*command), state.clearing
-    if max(len(rules.cycles), len(rules.penalty_rates)) > ROWS_TOGETHER:
+def check_rules(state: ExchangeState, command: SetClearingRules) -> None:
+    clearing = state.clearing
+    if max(len(command.cycles), len(command.penalty_rates)) > ROWS_TOGETHER:
         raise RefusedError(f"one command has at most {ROWS_TOGETHER:,} cycles and rates: divide it")
-    named = [row[0] for row in rules.cycles] + [row[0] for row in rules.penalty_rates]
+    named = [row[0] for row in command.cycles] + [row[0] for row in command.penalty_rates]
     for symbol in filter(None, named):
         find("instrument", symbol, state.listings)
-    _check_once("the penalty rate of", (symbol for symbol, _ in rules.penalty_rates))
-    for symbol, ppm in rules.penalty_rates:
+    _check_once("the penalty rate of", (symbol for symbol, _ in command.penalty_rates))
+    for symbol, ppm in command.penalty_rates:
         if not 0 <= ppm <= HIGHEST_PENALTY_PPM:
             limit = f"0 to {HIGHEST_PENALTY_PPM:,} millionths a day"
             raise RefusedError(f"{symbol and symbol + ': '}a penalty is {limit}, not {ppm:,}")
     dates: dict[str, set[int]] = {}
-    for symbol, date, days in rules.cycles:
+    for symbol, date, days in command.cycles:
         if not 0 <= days <= LONGEST_CYCLE:
             raise RefusedError(f"T+{days} is no settlement cycle: choose T+0 to T+{LONGEST_CYCLE}")
         first_date, last = _first_date(state, symbol, date), clearing.progress.ended_date
@@ -168,14 +195,14 @@ def check_rules(state: ExchangeState, command: Command) -> None:
         of_symbol.add(first_date)
         if len(of_symbol) > CYCLES_KEPT:
             raise RefusedError(f"a cycle can change on at most {CYCLES_KEPT} dates")
-    if len(rules.holidays) + len(rules.no_holidays) > MOST_HOLIDAYS:
+    if len(command.holidays) + len(command.no_holidays) > MOST_HOLIDAYS:
         raise RefusedError(f"one command changes at most {MOST_HOLIDAYS:,} holidays: divide it")
-    refuse_if(refusal_of_dates(*rules.holidays, *rules.no_holidays))
-    if both := set(rules.holidays) & set(rules.no_holidays):
+    refuse_if(refusal_of_dates(*command.holidays, *command.no_holidays))
+    if both := set(command.holidays) & set(command.no_holidays):
         raise RefusedError(f"{date_text(min(both))} is both added and removed: name it once")
-    if len(_calendar_after(state, rules).holidays) > HOLIDAYS_KEPT:
+    if len(_calendar_after(state, command).holidays) > HOLIDAYS_KEPT:
         raise RefusedError(f"the calendar has at most {HOLIDAYS_KEPT:,} holidays: remove past ones")
-    if rules.weekend is not None and not set(rules.weekend) < set(range(1, 8)):
+    if command.weekend is not None and not set(command.weekend) < set(range(1, 8)):
         raise RefusedError("a weekend has at most six of the days 1 (Monday) to 7 (Sunday)")
 
 
@@ -187,24 +214,27 @@ def _calendar_after(state: ExchangeState, rules: SetClearingRules) -> Calendar:
     )
 
 
-def set_rules(state: ExchangeState, command: Command) -> list[Event]:
-    rules, clearing = SetClearingRules(*command), state.clearing
+def set_rules(state: ExchangeState, command: SetClearingRules) -> list[Event]:
+    clearing = state.clearing
     events: list[Event] = []
-    for symbol, date, days in rules.cycles:
+    for symbol, date, days in command.cycles:
         first_date = _first_date(state, symbol, date)
         clearing.cycles.setdefault(symbol, {})[first_date] = days
-        events.append((int(EventKind.SETTLEMENT_CYCLE_SET), "", symbol, first_date, days))
-    clearing.calendar = _calendar_after(state, rules)
-    if rules.holidays or rules.no_holidays:
-        dates = (tuple(sorted(set(each))) for each in (rules.holidays, rules.no_holidays))
-        events.append((int(EventKind.SETTLEMENT_HOLIDAYS_SET), "", *dates))
-    if rules.weekend is not None:
+        events.append(
+            SettlementCycleSet(EventKind.SETTLEMENT_CYCLE_SET, "", symbol, first_date, days)
+        )
+    clearing.calendar = _calendar_after(state, command)
+    if command.holidays or command.no_holidays:
+        added = tuple(sorted(set(command.holidays)))
+        removed = tuple(sorted(set(command.no_holidays)))
+        events.append(SettlementHolidaysSet(EventKind.SETTLEMENT_HOLIDAYS_SET, "", added, removed))
+    if command.weekend is not None:
         weekend = tuple(sorted(clearing.calendar.weekend))
-        events.append((int(EventKind.SETTLEMENT_WEEKEND_SET), "", weekend))
-    for symbol, ppm in rules.penalty_rates:
+        events.append(SettlementWeekendSet(EventKind.SETTLEMENT_WEEKEND_SET, "", days=weekend))
+    for symbol, ppm in command.penalty_rates:
         clearing.penalty_rates[symbol] = ppm
-        events.append((int(EventKind.PENALTY_RATE_SET), "", symbol, ppm))
-    wanted = rules.settled_cash, rules.automatic, rules.restrict_fails
+        events.append(PenaltyRateSet(EventKind.PENALTY_RATE_SET, "", symbol, ppm))
+    wanted = command.settled_cash, command.automatic, command.restrict_fails
     if any(each is not None for each in wanted):
         pairs = zip(clearing.switches, wanted, strict=True)
         clearing.switches = Switches(*(old if new is None else new for old, new in pairs))
@@ -219,11 +249,11 @@ def set_rules(state: ExchangeState, command: Command) -> list[Event]:
 
 def _follow_switches(state: ExchangeState) -> Event:
     settlement_receivables.follow_settings(state)
-    return int(EventKind.CLEARING_SWITCHES_SET), "", *state.clearing.switches
+    return ClearingSwitchesSet(EventKind.CLEARING_SWITCHES_SET, "", *state.clearing.switches)
 
 
-def expect_ledger(state: ExchangeState, command: Command) -> list[Event]:
-    state.receivables.ledger_runs = bool(command[1])
+def expect_ledger(state: ExchangeState, command: ExpectLedger) -> list[Event]:
+    state.receivables.ledger_runs = bool(command.runs)
     return [_follow_switches(state)]
 
 
@@ -232,27 +262,35 @@ def member_of(state: ExchangeState, name: str) -> ClearingTerms:
     return state.clearing.members.get(name, ClearingTerms())
 
 
-def check_member(state: ExchangeState, command: Command) -> None:
-    credit = command[2]
+def check_member(state: ExchangeState, command: SetClearingMember) -> None:
+    credit = filled(command.credit)
     if not 0 <= credit <= HIGHEST_AMOUNT * 10_000:
         limit = f"0.00 to {HIGHEST_AMOUNT:,}.00"
         raise RefusedError(f"a credit is {limit}, not {format_amount(credit)}")
 
 
-def set_member(state: ExchangeState, command: Command) -> list[Event]:
-    _, name, *values = command
-    before, after = member_of(state, name), ClearingTerms(*values)
+def set_member(state: ExchangeState, command: SetClearingMember) -> list[Event]:
+    name = command.account
+    before = member_of(state, name)
+    after = ClearingTerms(
+        filled(command.credit), filled(command.is_market_maker), filled(command.allocates)
+    )
     state.clearing.members[name] = after
-    kinds = EventKind.SETTLEMENT_CREDIT_SET, EventKind.MARKET_MAKER_SET, EventKind.ALLOCATOR_SET
-    changes = zip(kinds, before, after._replace(credit=state.settlement_credit(name)), strict=True)
-    return [(int(kind), "", name, new) for kind, old, new in changes if old != new]
+    events: list[Event] = []
+    if (credit := state.settlement_credit(name)) != before.credit:
+        events.append(SettlementCreditSet(EventKind.SETTLEMENT_CREDIT_SET, "", name, credit))
+    if after.is_market_maker != before.is_market_maker:
+        events.append(MarketMakerSet(EventKind.MARKET_MAKER_SET, "", name, after.is_market_maker))
+    if after.allocates != before.allocates:
+        events.append(AllocatorSet(EventKind.ALLOCATOR_SET, "", name, after.allocates))
+    return events
 
 
-def check_dividend(state: ExchangeState, command: Command) -> None:
-    _, symbol, record_date, payment_date = command
-    find("instrument", symbol, ledger_of(state).securities)
-    refuse_if(refusal_of_dates(record_date, payment_date))
-    if payment_date <= record_date:
+def check_dividend(state: ExchangeState, command: AnnounceDividend) -> None:
+    record_date = command.record_date
+    find("instrument", command.symbol, ledger_of(state).securities)
+    refuse_if(refusal_of_dates(record_date, command.payment_date))
+    if command.payment_date <= record_date:
         facts = f"the payment date must be after the record date {date_text(record_date)}"
         raise RefusedError(facts)
     progress = state.clearing.progress
@@ -261,89 +299,118 @@ def check_dividend(state: ExchangeState, command: Command) -> None:
         raise RefusedError(f"{facts}: choose {date_text(latest)} or a later date")
 
 
-def announce_dividend(state: ExchangeState, command: Command) -> list[Event]:
-    _, symbol, record_date, payment_date = command
-    state.clearing.announced[symbol] = payment_date
+def announce_dividend(state: ExchangeState, command: AnnounceDividend) -> list[Event]:
+    state.clearing.announced[command.symbol] = command.payment_date
     if state.rules.keeps_dividends:
-        state.dividends.record_dates[symbol] = record_date
-    return [(int(EventKind.DIVIDEND_ANNOUNCED), "", symbol, record_date, payment_date)]
+        state.dividends.record_dates[command.symbol] = command.record_date
+    return [
+        DividendAnnounced(
+            EventKind.DIVIDEND_ANNOUNCED,
+            "",
+            command.symbol,
+            command.record_date,
+            command.payment_date,
+        )
+    ]
 
 
 # --- movements ------------------------------------------------------------------------------------
 
 
-def check_loan(state: ExchangeState, command: Command) -> None:
-    loan, ledger = LendShares(*command), ledger_of(state)
-    for name in (loan.lender, loan.borrower):
+def check_loan(state: ExchangeState, command: LendShares) -> None:
+    ledger = ledger_of(state)
+    for name in (command.lender, command.borrower):
         find("account", name, ledger.accounts)
-    find("instrument", loan.symbol, ledger.securities)
-    if loan.lender == loan.borrower or not 0 < loan.quantity <= HIGHEST_TRANSFER:
+    find("instrument", command.symbol, ledger.securities)
+    if command.lender == command.borrower or not 0 < command.quantity <= HIGHEST_TRANSFER:
         raise RefusedError("a loan needs two accounts and at least 1 share")
-    refuse_if(refusal_by_block(state, loan.lender))
+    refuse_if(refusal_by_block(state, command.lender))
     _check_new(state, command)
 
 
-def lend(state: ExchangeState, command: Command) -> list[Event]:
-    loan, clearing = LendShares(*command), state.clearing
+def lend(state: ExchangeState, command: LendShares) -> list[Event]:
+    clearing = state.clearing
     clearing.remember(*_identity(state, command))
-    note_loan(state, loan.lender, loan.symbol, loan.quantity)
-    settlement_receivables.note_loan(state, loan.lender, loan.borrower, loan.symbol, loan.quantity)
+    note_loan(state, command.lender, command.symbol, command.quantity)
+    settlement_receivables.note_loan(
+        state, command.lender, command.borrower, command.symbol, command.quantity
+    )
     clearing.progress = clearing.progress._replace(fails_are_current=False)
-    return [(int(EventKind.SHARES_LENT), "", *command[1:-1])]
+    return [
+        SharesLent(
+            EventKind.SHARES_LENT,
+            "",
+            command.lender,
+            command.borrower,
+            command.symbol,
+            command.quantity,
+        )
+    ]
 
 
-def check_close_out(state: ExchangeState, command: Command, what: str) -> None:
+def check_close_out(state: ExchangeState, command: BuyIn | SellOut, what: str) -> None:
     """Check the fields of a buy-in or a sell-out."""
-    _, name, symbol, quantity, price, _ = command
+    quantity = command.quantity
     refuse_if(state.lost_history.refusal())
     ledger = ledger_of(state)
-    account = find("account", name, ledger.accounts)
-    security = find("instrument", symbol, ledger.securities)
-    if quantity <= 0 or not 0 < price <= HIGHEST_PRICE:
+    account = find("account", command.account, ledger.accounts)
+    security = find("instrument", command.symbol, ledger.securities)
+    if quantity <= 0 or not 0 < command.price <= HIGHEST_PRICE:
         highest = format_price(HIGHEST_PRICE)
         raise RefusedError(f"a {what} needs at least 1 share, and a price above 0 up to {highest}")
-    sign = -1 if command[0] == CommandKind.BUY_IN else 1
-    _check_room(state, account, sign * quantity * max(price, security.mark))
-    refuse_if(refusal_by_bounds(state, account, sign * quantity * price, symbol, -sign * quantity))
+    sign = -1 if isinstance(command, BuyIn) else 1
+    _check_room(state, account, sign * quantity * max(command.price, security.mark))
+    refuse_if(
+        refusal_by_bounds(
+            state, account, sign * quantity * command.price, command.symbol, -sign * quantity
+        )
+    )
     _check_new(state, command)
 
 
 def book_close_out(
-    state: ExchangeState, command: Command, reason: BookingReason, bought: int
+    state: ExchangeState, command: BuyIn | SellOut, reason: BookingReason, bought: int
 ) -> list[Event]:
-    _, name, symbol, _, price, reference = command
     ledger = ledger_of(state)
     state.clearing.remember(*_identity(state, command))
-    position = ledger.accounts[name].position_in(ledger.securities[symbol])
-    booked = book_like_a_trade(state, position, reason, bought, -bought * price, note=reference)
+    position = ledger.accounts[command.account].position_in(ledger.securities[command.symbol])
+    booked = book_like_a_trade(
+        state, position, reason, bought, -bought * command.price, note=command.reference
+    )
     return [*booked, *report_positions(state, [position])]
 
 
-def check_buy_in(state: ExchangeState, command: Command) -> None:
-    _, name, symbol, quantity, *_ = BuyIn(*command)
+def check_buy_in(state: ExchangeState, command: BuyIn) -> None:
+    symbol = command.symbol
     check_close_out(state, command, "buy-in")
     clearing = state.clearing
-    fail = clearing.fails.get(name, {}).get(symbol)
+    fail = clearing.fails.get(command.account, {}).get(symbol)
     lacking = 0 if fail is None else fail.lacking
-    if clearing.progress.fails_are_current and quantity > lacking:
+    if clearing.progress.fails_are_current and command.quantity > lacking:
         if not lacking:
-            facts = f"{name} lacks no {symbol} for a delivery, so it needs no buy-in"
+            facts = f"{command.account} lacks no {symbol} for a delivery, so it needs no buy-in"
             raise RefusedError(f"{facts}: `exchange clearing fails` lists the sellers that do")
-        facts = f"{name} lacks {lacking:,} {symbol} for its deliveries"
-        raise RefusedError(f"{facts}: a buy-in of {quantity:,} would be more than that")
+        facts = f"{command.account} lacks {lacking:,} {symbol} for its deliveries"
+        raise RefusedError(f"{facts}: a buy-in of {command.quantity:,} would be more than that")
 
 
-def buy_in(state: ExchangeState, command: Command) -> list[Event]:
-    _, name, symbol, quantity, price, _ = command
+def buy_in(state: ExchangeState, command: BuyIn) -> list[Event]:
     return [
-        (int(EventKind.SHARES_BOUGHT_IN), "", name, symbol, quantity, price),
-        *book_close_out(state, command, BookingReason.BUY_IN, quantity),
-        *note_buy_in(state, name, symbol, quantity),
+        SharesBoughtIn(
+            EventKind.SHARES_BOUGHT_IN,
+            "",
+            command.account,
+            command.symbol,
+            command.quantity,
+            command.price,
+        ),
+        *book_close_out(state, command, BookingReason.BUY_IN, command.quantity),
+        *note_buy_in(state, command.account, command.symbol, command.quantity),
     ]
 
 
-def check_penalties(state: ExchangeState, command: Command) -> None:
-    _, rows, _ = command
+def check_penalties(state: ExchangeState, command: CollectPenalties) -> None:
+    rows = command.amounts
     ledger = ledger_of(state)
     if not 0 < len(rows) <= ROWS_TOGETHER:
         raise RefusedError(f"one command collects from 1 to {ROWS_TOGETHER:,} accounts")
@@ -356,62 +423,73 @@ def check_penalties(state: ExchangeState, command: Command) -> None:
     _check_new(state, command)
 
 
-def collect_penalties(state: ExchangeState, command: Command) -> list[Event]:
-    _, rows, reference = command
+def collect_penalties(state: ExchangeState, command: CollectPenalties) -> list[Event]:
     state.clearing.remember(*_identity(state, command))
     accounts, reason = ledger_of(state).accounts, BookingReason.PENALTY
     events: list[Event] = []
-    for name, amount in rows:
-        events.append((int(EventKind.PENALTY_COLLECTED), "", name, amount))
-        events += book(state, accounts[name], reason, amount, is_result=True, note=reference)
+    for name, amount in command.amounts:
+        events.append(
+            PenaltyCollected(EventKind.PENALTY_COLLECTED, "", account=name, amount=amount)
+        )
+        events += book(
+            state, accounts[name], reason, amount, is_result=True, note=command.reference
+        )
     return events
 
 
-def check_note(state: ExchangeState, command: Command) -> None:
-    note = NoteClearing(*command)
-    if not (note.subject.isprintable() and 0 < len(note.subject) <= LONGEST_SUBJECT):
+def check_note(state: ExchangeState, command: NoteClearing) -> None:
+    if not (command.subject.isprintable() and 0 < len(command.subject) <= LONGEST_SUBJECT):
         raise RefusedError(f"a subject has 1 to {LONGEST_SUBJECT} printable characters")
-    if not note.amount:
+    if not command.amount:
         return
     ledger = ledger_of(state)
-    account = find("account", note.account, ledger.accounts)
-    _check_new(state, _transfer_of(note))
-    if note.asset:
+    account = find("account", command.account, ledger.accounts)
+    _check_new(state, _transfer_of(command))
+    if command.asset:
         _check_room(
-            state, account, note.amount * find("instrument", note.asset, ledger.securities).mark
+            state,
+            account,
+            command.amount * find("instrument", command.asset, ledger.securities).mark,
         )
-        refuse_if(refusal_of_deliveries(state, [(note.account, note.asset, note.amount)]))
+        refuse_if(refusal_of_deliveries(state, [(command.account, command.asset, command.amount)]))
     else:
-        _check_room(state, account, note.amount)
-    refuse_if(refusal_by_balance(state, account, note.asset, note.amount))
-    refuse_if(refusal_by_total(state, note.asset, note.amount))
+        _check_room(state, account, command.amount)
+    refuse_if(refusal_by_balance(state, account, command.asset, command.amount))
+    refuse_if(refusal_by_total(state, command.asset, command.amount))
 
 
-def _transfer_of(note: NoteClearing) -> Command:
+def _transfer_of(note: NoteClearing) -> NoteClearing:
     """Other words do not make another transfer."""
     return note._replace(subject="", text=("",))
 
 
-def note_clearing(state: ExchangeState, command: Command) -> list[Event]:
+def note_clearing(state: ExchangeState, command: NoteClearing) -> list[Event]:
     """Shares of a closing transfer count at their mark, like a deposit."""
-    note = NoteClearing(*command)
-    facts = note.subject, note.text[0], state.operator, note.account, note.asset, note.amount
-    noted = int(EventKind.CLEARING_NOTED), "", *facts
-    if not note.amount:
+    noted = ClearingNoted(
+        EventKind.CLEARING_NOTED,
+        "",
+        command.subject,
+        text=command.text[0],
+        operator=state.operator,
+        account=command.account,
+        asset=command.asset,
+        amount=command.amount,
+    )
+    if not command.amount:
         return [noted]
-    key, content = _identity(state, _transfer_of(note))
+    key, content = _identity(state, _transfer_of(command))
     state.clearing.remember(key, content)
     ledger, reason = ledger_of(state), BookingReason.CORRECTION
-    account, security = ledger.accounts[note.account], ledger.securities.get(note.asset)
+    account, security = ledger.accounts[command.account], ledger.securities.get(command.asset)
     is_reversible = state.rules.guards_payments
-    words = _words_in(note.text[0]) if is_reversible else note.reference
+    words = _words_in(command.text[0]) if is_reversible else command.reference
     book_it = partial(book_reversibly, state, account, reason, note=words, is_kept=is_reversible)
     if is_reversible:
-        remember_correction(state, account.name, note.asset, note.amount)
+        remember_correction(state, account.name, command.asset, command.amount)
     if security is None:
-        return [noted, *book_it(note.amount, correction=key)]
+        return [noted, *book_it(command.amount, correction=key)]
     position = account.position_in(security)
-    booked = book_it(0, (security, note.amount, note.amount * position.mark), correction=key)
+    booked = book_it(0, (security, command.amount, command.amount * position.mark), correction=key)
     return [noted, *booked, *report_positions(state, [position])]
 
 

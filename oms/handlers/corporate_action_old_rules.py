@@ -7,8 +7,8 @@ from math import gcd
 from replicated_exchange.oms.accounts.cost import share
 from replicated_exchange.oms.accounts.ledger import Security
 from replicated_exchange.oms.accounts.limits import HIGHEST_VALUE
-from replicated_exchange.oms.commands import Command
-from replicated_exchange.oms.events import CancelReason, Event, EventKind
+from replicated_exchange.oms.commands import ConvertShares, SplitShares
+from replicated_exchange.oms.events import CancelReason, Event, EventKind, SharesConverted
 from replicated_exchange.oms.handlers.accounts import RefusedError, no_such
 from replicated_exchange.oms.price import HIGHEST_PRICE
 from replicated_exchange.oms.state.exchange_state import ExchangeState
@@ -22,10 +22,11 @@ from replicated_exchange.oms.trading.corporate_action_prices import (
 )
 
 
-def split_shares(state: ExchangeState, command: Command) -> list[Event]:
+def split_shares(state: ExchangeState, command: SplitShares) -> list[Event]:
     """Open orders refer to the old shares and are canceled. An invalid ratio has no effect."""
-    _, symbol, new_shares, old_shares = command
-    listing = state.listings.get(symbol)
+    new_shares = command.new_shares
+    old_shares = command.old_shares
+    listing = state.listings.get(command.symbol)
     if listing is None or listing.trading_state not in CLOSED_STATES:
         return []
     if not (1 <= new_shares <= MOST_SHARES and 1 <= old_shares <= MOST_SHARES):
@@ -38,14 +39,19 @@ def split_shares(state: ExchangeState, command: Command) -> list[Event]:
         state, listing, lambda price: listing.price_after_split(price, new_shares, old_shares)
     )
     if state.ledger is not None:
-        price, security = listing.mark_price, state.ledger.securities[symbol]
+        price, security = listing.mark_price, state.ledger.securities[command.symbol]
         with without_result(security):
             security.split(new_shares, old_shares, price, state.match_numbers.last)
-    return cancel_for_everybody(state, CancelReason.CORPORATE_ACTION, symbol)
+    return cancel_for_everybody(state, CancelReason.CORPORATE_ACTION, command.symbol)
 
 
-def convert_shares(state: ExchangeState, command: Command) -> list[Event]:
-    _, symbol, into, new_shares, old_shares, cash, keeps = command
+def convert_shares(state: ExchangeState, command: ConvertShares) -> list[Event]:
+    symbol = command.symbol
+    into = command.into
+    new_shares = command.new_shares
+    old_shares = command.old_shares
+    cash = command.cash
+    keeps = command.keeps
     listing, other = state.listings.get(symbol), state.listings.get(into)
     if listing is None or (other is None and (into or new_shares)) or listing is other:
         if not into and not new_shares:
@@ -72,7 +78,18 @@ def convert_shares(state: ExchangeState, command: Command) -> list[Event]:
             count, paid = _convert(security, gets, new_shares, old_shares, cash, keeps)
             if keeps:
                 security.set_mark(listing.mark_price, state.last_time_ns)
-    converted = (int(EventKind.SHARES_CONVERTED), "", *command[1:6], bool(keeps), count, paid)
+    converted = SharesConverted(
+        EventKind.SHARES_CONVERTED,
+        "",
+        symbol,
+        into,
+        new_shares,
+        old_shares,
+        cash,
+        bool(keeps),
+        positions=count,
+        paid=paid,
+    )
     events: list[Event] = [converted]
     if keeps:
         return events + cancel_for_everybody(state, CancelReason.CORPORATE_ACTION, symbol)

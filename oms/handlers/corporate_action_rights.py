@@ -6,8 +6,8 @@ from replicated_exchange.oms.accounts.corporate_action_entitlements import CASH_
 from replicated_exchange.oms.accounts.cost import cost_after, share
 from replicated_exchange.oms.accounts.ledger import Ledger
 from replicated_exchange.oms.accounts.limits import HIGHEST_VALUE, AccountType
-from replicated_exchange.oms.commands import Command
-from replicated_exchange.oms.events import BookingReason, Event, EventKind
+from replicated_exchange.oms.commands import ExerciseRights
+from replicated_exchange.oms.events import BookingReason, Event, EventKind, RightsExercised
 from replicated_exchange.oms.handlers.accounts import NOT_COUNTED, RefusedError, find, refuse_if
 from replicated_exchange.oms.price import format_amount, format_due
 from replicated_exchange.oms.state.exchange_state import ExchangeState
@@ -24,10 +24,12 @@ from replicated_exchange.oms.trading.settlement_pending import (
 from replicated_exchange.oms.trading.settlement_receivables import follows_ledger
 
 
-def check_exercise(state: ExchangeState, command: Command) -> tuple[Ledger, str, int, int]:
+def check_exercise(state: ExchangeState, command: ExerciseRights) -> tuple[Ledger, str, int, int]:
     """Return the ledger, and the symbol, number and total price of the shares that the rights buy.
     Raises RefusedError."""
-    _, name, symbol, quantity = command
+    name = command.account
+    symbol = command.symbol
+    quantity = command.quantity
     if state.ledger is None:
         raise RefusedError(NOT_COUNTED)
     account = find("account", name, state.ledger.accounts)
@@ -66,20 +68,30 @@ def check_exercise(state: ExchangeState, command: Command) -> tuple[Ledger, str,
     return state.ledger, rights.symbol, shares, price
 
 
-def exercise_rights(state: ExchangeState, command: Command) -> list[Event]:
+def exercise_rights(state: ExchangeState, command: ExerciseRights) -> list[Event]:
     """The new shares cost their price plus the cost of the rights."""
-    _, name, symbol, quantity = command
+    symbol = command.symbol
+    quantity = command.quantity
     ledger, into, shares, price = check_exercise(state, command)
-    account, reason = ledger.accounts[name], BookingReason.RIGHTS_EXERCISE
+    account, reason = ledger.accounts[command.account], BookingReason.RIGHTS_EXERCISE
     rights, bought = account.positions[symbol], account.position_in(ledger.securities[into])
     of_rights = share(rights.cost, quantity, rights.quantity)
     cost = price + of_rights
     more_cost = cost_after(bought.quantity, bought.cost, shares, cost) - bought.cost
-    state.recent_actions.exercised[name, symbol] = state.match_numbers.last
+    state.recent_actions.exercised[command.account, symbol] = state.match_numbers.last
     rights.note_transfer(-quantity, -of_rights)
     bought.note_transfer(shares, cost)
     return [
-        (int(EventKind.RIGHTS_EXERCISED), "", name, symbol, quantity, into, shares, price),
+        RightsExercised(
+            EventKind.RIGHTS_EXERCISED,
+            "",
+            command.account,
+            symbol,
+            quantity,
+            into,
+            shares,
+            paid=price,
+        ),
         *book(state, account, reason, 0, rights.security, -quantity, -of_rights, is_result=True),
         *book(
             state,

@@ -5,6 +5,7 @@ from __future__ import annotations
 
 from functools import partial
 from math import gcd
+from typing import TypeAlias
 
 from replicated_exchange.oms.accounts.corporate_action_entitlements import (
     CASH_PER_UNIT,
@@ -15,8 +16,19 @@ from replicated_exchange.oms.accounts.corporate_action_entitlements import (
     payout,
 )
 from replicated_exchange.oms.accounts.limits import clamped
-from replicated_exchange.oms.commands import Command, CommandKind
-from replicated_exchange.oms.events import CancelReason, Event, EventKind
+from replicated_exchange.oms.commands import (
+    ApplyCorporateAction,
+    ChangeInstruments,
+    ConvertShares,
+    SplitShares,
+)
+from replicated_exchange.oms.events import (
+    CancelReason,
+    CorporateActionApplied,
+    Event,
+    EventKind,
+    SharesConverted,
+)
 from replicated_exchange.oms.handlers import corporate_action_old_rules
 from replicated_exchange.oms.handlers.accounts import RefusedError, find
 from replicated_exchange.oms.state.corporate_action_adjustments import Adjustment, AdjustmentKind
@@ -39,24 +51,30 @@ from replicated_exchange.oms.trading.corporate_action_prices import change_price
 from replicated_exchange.oms.trading.corporate_action_survey import Holders, count_holders
 from replicated_exchange.oms.trading.corporate_action_sweep import apply_to_accounts
 from replicated_exchange.oms.trading.indices import follow_action
+from replicated_exchange.oms.wire import filled
+
+Action: TypeAlias = ApplyCorporateAction | SplitShares | ConvertShares
 
 
-def terms_in(command: Command) -> tuple[ActionTerms, bool]:
-    """The terms of an ApplyCorporateAction, SplitShares or ConvertShares, and its `force`."""
-    if command[0] == CommandKind.SPLIT_SHARES:
-        _, symbol, new, old = command
+def terms_in(command: Action) -> tuple[ActionTerms, bool]:
+    """The terms of an action, and its `force`."""
+    symbol = command.symbol
+    new, old = command.new_shares, command.old_shares
+    if isinstance(command, SplitShares):
         return ActionTerms(symbol, int(ActionKind.SPLIT), "", new, old, 0), False
-    if command[0] == CommandKind.CONVERT_SHARES:
-        _, symbol, into, new, old, cash, keeps = command
-        with_shares = ActionKind.SPIN_OFF if keeps else ActionKind.MERGER
-        action = with_shares if into or new else ActionKind.DIVIDEND if keeps else ActionKind.EXPIRY
-        return ActionTerms(symbol, int(action), into, new, old, cash * CASH_PER_UNIT), False
-    _, symbol, action, into, new, old, cash, force = command
-    return ActionTerms(symbol, int(action), into, new, old, cash), bool(force)
+    if isinstance(command, ConvertShares):
+        if command.into or new:
+            action = ActionKind.SPIN_OFF if command.keeps else ActionKind.MERGER
+        else:
+            action = ActionKind.DIVIDEND if command.keeps else ActionKind.EXPIRY
+        cash = command.cash * CASH_PER_UNIT
+        return ActionTerms(symbol, int(action), command.into, new, old, cash), False
+    terms = ActionTerms(symbol, int(command.action), command.into, new, old, command.cash)
+    return terms, bool(command.force)
 
 
 def survey_holders(
-    state: ExchangeState, command: Command, findings: Findings, room: int
+    state: ExchangeState, command: Action, findings: Findings, room: int
 ) -> tuple[Findings, int, bool]:
     """The survey of an action. It starts again if the instrument has traded meanwhile. The
     instrument that holders receive counts at its price at the start."""
@@ -74,7 +92,7 @@ def survey_holders(
     return found.findings, units, is_done
 
 
-def check_action(state: ExchangeState, command: Command) -> tuple[ActionTerms, Holders]:
+def check_action(state: ExchangeState, command: Action) -> tuple[ActionTerms, Holders]:
     """Return the terms and the holders of an action that can be applied now. Raises
     RefusedError."""
     terms, force = terms_in(command)
@@ -90,12 +108,12 @@ def check_action(state: ExchangeState, command: Command) -> tuple[ActionTerms, H
     return terms, holders
 
 
-def apply_action(state: ExchangeState, command: Command) -> list[Event]:
+def apply_action(state: ExchangeState, command: Action) -> list[Event]:
     """The handler of all three commands."""
     if not state.rules.checks_corporate_actions:
-        if command[0] == CommandKind.SPLIT_SHARES:
+        if isinstance(command, SplitShares):
             return corporate_action_old_rules.split_shares(state, command)
-        if command[0] == CommandKind.CONVERT_SHARES:
+        if isinstance(command, ConvertShares):
             return corporate_action_old_rules.convert_shares(state, command)
     terms, holders = check_action(state, command)
     listing, prices = state.listings[terms.symbol], holders.prices
@@ -109,17 +127,41 @@ def apply_action(state: ExchangeState, command: Command) -> list[Event]:
     if not terms.ends_instrument:
         change_prices(state, listing, changed)
     of_indices = follow_action(state, terms, index_price, changed)
-    totals = holders.positions, clamped(holders.paid)
-    return _reports(terms, prices, totals) + of_indices + apply_to_accounts(state, action)
+    return _reports(terms, holders) + of_indices + apply_to_accounts(state, action)
 
 
-def _reports(terms: ActionTerms, prices: ActionPrices, totals: tuple[int, int]) -> list[Event]:
-    applied = (int(EventKind.CORPORATE_ACTION_APPLIED), "", *terms, *prices[:2], *totals)
+def _reports(terms: ActionTerms, holders: Holders) -> list[Event]:
+    paid = clamped(holders.paid)
+    applied = CorporateActionApplied(
+        EventKind.CORPORATE_ACTION_APPLIED,
+        "",
+        terms.symbol,
+        terms.action,
+        terms.into,
+        terms.new_shares,
+        terms.old_shares,
+        terms.cash,
+        price_before=holders.prices.before,
+        price_after=holders.prices.after,
+        positions=holders.positions,
+        paid=paid,
+    )
     if terms.action == ActionKind.SPLIT:
         return [applied]
     new, old, cash = terms.distribution
-    facts = terms.symbol, terms.into, new, old, cash // CASH_PER_UNIT, not terms.ends_instrument
-    return [(int(EventKind.SHARES_CONVERTED), "", *facts, *totals), applied]
+    converted = SharesConverted(
+        EventKind.SHARES_CONVERTED,
+        "",
+        terms.symbol,
+        terms.into,
+        new_shares=new,
+        old_shares=old,
+        cash=cash // CASH_PER_UNIT,
+        keeps=not terms.ends_instrument,
+        positions=holders.positions,
+        paid=paid,
+    )
+    return [converted, applied]
 
 
 def _adjust_rights(
@@ -170,18 +212,17 @@ def _require_closed(listing: Listing) -> None:
         raise RefusedError(problem)
 
 
-def change_instruments(state: ExchangeState, command: Command) -> list[Event]:
+def change_instruments(state: ExchangeState, command: ChangeInstruments) -> list[Event]:
     """InstrumentAdded is left out after the end of a day, because the next day announces all."""
-    _, rows = command
     changed = []
-    for symbol, tick_size, lot_size, price_band_bps, max_quantity in rows:
+    for symbol, tick_size, lot_size, price_band_bps, max_quantity in command.instruments:
         listing = find("instrument", symbol, state.listings)
         _require_closed(listing)
         instrument = listing.instrument._replace(
-            tick_size=tick_size,
-            lot_size=lot_size,
-            price_band_bps=price_band_bps,
-            max_quantity=max_quantity,
+            tick_size=filled(tick_size),
+            lot_size=filled(lot_size),
+            price_band_bps=filled(price_band_bps),
+            max_quantity=filled(max_quantity),
         )
         if problems := instrument_problems(instrument, instrument.stock_locate):
             raise RefusedError("; ".join(problems))

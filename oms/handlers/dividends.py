@@ -16,8 +16,8 @@ from replicated_exchange.oms.accounts.corporate_action_entitlements import (
     payout,
 )
 from replicated_exchange.oms.accounts.limits import clamped, stored
-from replicated_exchange.oms.commands import Command, CorrectDividend
-from replicated_exchange.oms.events import Event, EventKind
+from replicated_exchange.oms.commands import CorrectDividend, WithdrawAnnouncement
+from replicated_exchange.oms.events import DividendAnnounced, DividendCorrected, Event, EventKind
 from replicated_exchange.oms.handlers.accounts import RefusedError, ledger_of, refuse_if
 from replicated_exchange.oms.price import format_price
 from replicated_exchange.oms.settlement_dates import date_text
@@ -49,21 +49,20 @@ def _terms(symbol: str, cash: int) -> ActionTerms:
     return ActionTerms(symbol, int(ActionKind.DIVIDEND), "", 0, 1, cash)
 
 
-def old_and_new(state: ExchangeState, command: Command) -> tuple[Dividend, Dividend]:
+def old_and_new(state: ExchangeState, command: CorrectDividend) -> tuple[Dividend, Dividend]:
     """The dividend as it is, and as the command would leave it. Raises RefusedError."""
-    asked = CorrectDividend(*command)
     ledger_of(state)
-    old = state.dividends.kept.get(asked.number)
-    if old is None or old.symbol != asked.symbol:
+    old = state.dividends.kept.get(command.number)
+    if old is None or old.symbol != command.symbol:
         raise RefusedError(
-            f"{asked.symbol} has no dividend {asked.number} that can be corrected: `exchange "
+            f"{command.symbol} has no dividend {command.number} that can be corrected: `exchange "
             "instruments dividends` lists those that can"
         )
     new = replace(
         old,
-        cash=old.cash if asked.cash is None else asked.cash,
-        record_date=asked.record_date or old.record_date,
-        payment_date=asked.payment_date or old.payment_date,
+        cash=old.cash if command.cash is None else command.cash,
+        record_date=command.record_date or old.record_date,
+        payment_date=command.payment_date or old.payment_date,
     )
     if not 0 <= payout(_terms(old.symbol, new.cash), 0) < old.price_before or new.cash < 0:
         raise RefusedError(
@@ -96,13 +95,13 @@ def _check_dates(state: ExchangeState, old: Dividend, new: Dividend) -> None:
         raise RefusedError(facts)
 
 
-def doubts_about(state: ExchangeState, command: Command) -> list[str]:
+def doubts_about(state: ExchangeState, command: CorrectDividend) -> list[str]:
     """The reasons for which a correction needs `force`."""
-    asked, (old, new) = CorrectDividend(*command), old_and_new(state, command)
+    old, new = old_and_new(state, command)
     doubts = []
-    if asked.record_date or asked.payment_date:
+    if command.record_date or command.payment_date:
         doubts += doubts_about_dates(current_date(state), new.record_date, new.payment_date)
-    if new.cash and not old.cash and old.record_date and not asked.payment_date:
+    if new.cash and not old.cash and old.record_date and not command.payment_date:
         doubts.append(
             f"the reversal of dividend {old.number} has ended its payment date, so it is paid at "
             "once; a new dividend after `exchange clearing announce` has dates again"
@@ -156,20 +155,20 @@ def _price_after(state: ExchangeState, dividend: Dividend) -> int:
     return price_after(state.listings[symbol], terms, 0, dividend.price_before)
 
 
-def check_correction(state: ExchangeState, command: Command) -> None:
+def check_correction(state: ExchangeState, command: CorrectDividend) -> None:
     old, new = old_and_new(state, command)
     _, _, paid, *overflows = map(int, state.findings or (0, 0, 0))
     refuse_if(TOO_MUCH_FOR_A_HOLDER if overflows else refusal_by_bounds(state, None, paid))
     if moves_prices(state, old, new) and (problem := problem_of_state(state.listings[old.symbol])):
         raise RefusedError(f"the correction changes the prices, so {problem}")
-    if not CorrectDividend(*command).force and (doubts := doubts_about(state, command)):
+    if not command.force and (doubts := doubts_about(state, command)):
         raise RefusedError(
             f"{'; '.join(doubts)}. Check the terms, and add --force if they are right"
         )
 
 
 def survey_differences(
-    state: ExchangeState, command: Command, findings: Findings, room: int
+    state: ExchangeState, command: CorrectDividend, findings: Findings, room: int
 ) -> tuple[Findings, int, bool]:
     """The findings are the next holder, the holders so far, and the sum of their differences. A 1
     follows if a holder has no room for its difference."""
@@ -186,7 +185,7 @@ def survey_differences(
     return found, _ACCOUNT_UNITS * (end - first), end == len(old.shares)
 
 
-def correct_dividend(state: ExchangeState, command: Command) -> list[Event]:
+def correct_dividend(state: ExchangeState, command: CorrectDividend) -> list[Event]:
     """Afterwards all records read as if the dividend had had its new terms from the start."""
     (old, new), (_, positions, paid) = old_and_new(state, command), map(int, state.findings)
     symbol, listing = old.symbol, state.listings[old.symbol]
@@ -202,14 +201,27 @@ def correct_dividend(state: ExchangeState, command: Command) -> list[Event]:
     state.dividends.kept[old.number], state.tasks.adjusted = new, symbol
     prices = ActionPrices(mark_before, listing.mark_price, 0)
     change_securities(state, ledger_of(state), _terms(symbol, fall * CASH_PER_UNIT), prices)
-    terms = old.cash, new.cash, new.record_date, old.payment_date, new.payment_date
-    facts = symbol, old.number, *terms, *prices[:2], positions, clamped(paid)
-    cursor = old.number, old.cash, old.payment_date, *prices[:2]
+    corrected = DividendCorrected(
+        EventKind.DIVIDEND_CORRECTED,
+        "",
+        symbol,
+        old.number,
+        cash_before=old.cash,
+        cash=new.cash,
+        record_date=new.record_date,
+        payment_date_before=old.payment_date,
+        payment_date=new.payment_date,
+        price_before=prices.before,
+        price_after=prices.after,
+        positions=positions,
+        paid=clamped(paid),
+    )
+    cursor = old.number, old.cash, old.payment_date, prices.before, prices.after
     booked = begin_job(state, JobKind.APPLY_ACTION, symbol, cursor)
     if prices.after != prices.before:
         change = ExDividend(prices.before - prices.after, old.known_through)
         booked += adjust_orders(state, listing, old.number, change)
-    return [(int(EventKind.DIVIDEND_CORRECTED), "", *facts), *of_indices, *booked]
+    return [corrected, *of_indices, *booked]
 
 
 def _change_prices(state: ExchangeState, old: Dividend, new: Dividend) -> list[Event]:
@@ -257,8 +269,8 @@ def _correct_records(state: ExchangeState, old: Dividend, new: Dividend) -> None
             outstanding[name] = rights._replace(price=max(rights.price + more, 0))
 
 
-def check_withdrawal(state: ExchangeState, command: Command) -> None:
-    _, symbol = command
+def check_withdrawal(state: ExchangeState, command: WithdrawAnnouncement) -> None:
+    symbol = command.symbol
     if symbol not in state.clearing.announced:
         raise RefusedError(
             f"no dates wait for a dividend of {symbol}: `exchange clearing rules` lists those that "
@@ -266,8 +278,11 @@ def check_withdrawal(state: ExchangeState, command: Command) -> None:
         )
 
 
-def withdraw_announcement(state: ExchangeState, command: Command) -> list[Event]:
-    _, symbol = command
-    del state.clearing.announced[symbol]
-    state.dividends.record_dates.pop(symbol, None)
-    return [(int(EventKind.DIVIDEND_ANNOUNCED), "", symbol, 0, 0)]
+def withdraw_announcement(state: ExchangeState, command: WithdrawAnnouncement) -> list[Event]:
+    del state.clearing.announced[command.symbol]
+    state.dividends.record_dates.pop(command.symbol, None)
+    return [
+        DividendAnnounced(
+            EventKind.DIVIDEND_ANNOUNCED, "", command.symbol, record_date=0, payment_date=0
+        )
+    ]

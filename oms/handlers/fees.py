@@ -13,7 +13,7 @@ from replicated_exchange.oms.accounts.fee_rates import (
 )
 from replicated_exchange.oms.accounts.fees import Fees
 from replicated_exchange.oms.accounts.limits import clamped
-from replicated_exchange.oms.commands import Command
+from replicated_exchange.oms.commands import Command, SetFees
 from replicated_exchange.oms.events import Event, EventKind
 from replicated_exchange.oms.handlers.accounts import NOT_COUNTED, RefusedError, find
 from replicated_exchange.oms.state.exchange_state import ExchangeState
@@ -22,20 +22,21 @@ from replicated_exchange.oms.trading.fee_changes import changes_of, put_in_force
 _MOST_RATES: Final = MOST_TIERS * 18
 
 
-def set_fees(state: ExchangeState, command: Command) -> list[Event]:
-    _, _, _, tiers, at_once = command
-    named = dict(tiers)
+def set_fees(state: ExchangeState, command: SetFees) -> list[Event]:
+    named = dict(command.tiers)
     fees, today, tomorrow = schedules_after(state, command)
     before = fees.next_schedule or today
-    events = put_in_force(state, today, named) if at_once else []
+    events = put_in_force(state, today, named) if command.at_once else []
     fees.next_schedule = None if tomorrow == today else tomorrow
     return events + changes_of(before, tomorrow, named, is_in_force=False)
 
 
-def schedules_after(state: ExchangeState, command: Command) -> tuple[Fees, Schedule, Schedule]:
+def schedules_after(state: ExchangeState, command: SetFees) -> tuple[Fees, Schedule, Schedule]:
     """Return the fees, and the schedules of today and of the next day that a SetFees leads to, or
     refuse it. A change at once applies to both, because the next day would otherwise undo it."""
-    _, cleared, rates, tiers, at_once = command
+    cleared = command.cleared
+    rates = command.rates
+    tiers = command.tiers
     if state.ledger is None:
         raise RefusedError(f"fees are booked on cash, and {NOT_COUNTED}")
     fees = state.ledger.fees
@@ -52,8 +53,12 @@ def schedules_after(state: ExchangeState, command: Command) -> tuple[Fees, Sched
     for tier in cleared:
         if tier != STANDARD and tier not in before.rates and tier not in fees.schedule.rates:
             raise RefusedError(f"there is no tier {tier}: `exchange fees show` lists the tiers")
-    today = _usable(fees.schedule.changed(cleared, rates, tiers), "") if at_once else fees.schedule
-    when = "on the next trading day, " if at_once else ""
+    today = (
+        _usable(fees.schedule.changed(cleared, rates, tiers), "")
+        if command.at_once
+        else fees.schedule
+    )
+    when = "on the next trading day, " if command.at_once else ""
     return fees, today, _usable(before.changed(cleared, rates, tiers), when)
 
 

@@ -20,7 +20,14 @@ from replicated_exchange.oms.accounts.limits import (
     loosened,
 )
 from replicated_exchange.oms.accounts.statuses import Party
-from replicated_exchange.oms.commands import ChangeFirmLimits, Command, CommandKind, UseKillSwitch
+from replicated_exchange.oms.commands import (
+    ChangeFirmLimits,
+    Command,
+    CommandKind,
+    SetLimits,
+    SetStatusAsFirm,
+    UseKillSwitch,
+)
 from replicated_exchange.oms.events import Event, EventKind, StatusSet
 from replicated_exchange.oms.events.firms import FirmRefusal
 from replicated_exchange.oms.events.users import TO_WEB_GATEWAYS
@@ -78,7 +85,7 @@ def change_firm_limits(state: ExchangeState, command: Command) -> list[Event]:
         _check_own(state, firm, scope, name)
         limits = _wanted_limits(state, scope, name, values)
         head = int(CommandKind.SET_LIMITS), _FIRM, int(scope), name
-        events = set_limits(state, (*head, tuple(limits)))
+        events = set_limits(state, SetLimits(*head, tuple(limits)))
         events += watch_limits(state)  # before the answer, which reports a breach action
         done = f"the limits of {Party(scope, name, '').describe()} are set"
         if breach := breach_in(events):
@@ -208,9 +215,8 @@ def _carry_out(
     return [acted, *events, (*head, 0, done, orders)]
 
 
-def set_status_as_firm(state: ExchangeState, command: Command) -> list[Event]:
-    _, scope, name, symbol, status = command
-    if scope == Scope.EVERYBODY:
+def set_status_as_firm(state: ExchangeState, command: SetStatusAsFirm) -> list[Event]:
+    if command.scope == Scope.EVERYBODY:
         raise RefusedError("a firm sets the status of itself, of an account or of a session")
-    party = checked_party(state, scope, name, symbol, status)
-    return put_ordered_status(state, party, int(status), by_firm=True)
+    party = checked_party(state, command.scope, command.name, command.symbol, command.status)
+    return put_ordered_status(state, party, int(command.status), by_firm=True)

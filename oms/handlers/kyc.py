@@ -7,8 +7,14 @@ from typing import Final
 
 from replicated_exchange.oms.accounts.limits import Scope, Status
 from replicated_exchange.oms.accounts.statuses import Party
-from replicated_exchange.oms.commands import Command, ReportKyc
-from replicated_exchange.oms.events import Event, EventKind
+from replicated_exchange.oms.commands import (
+    Command,
+    FullSetKycStates,
+    NotePersonalData,
+    ReportKyc,
+    SetKycRules,
+)
+from replicated_exchange.oms.events import Event, EventKind, KycRulesSet
 from replicated_exchange.oms.events.kyc import (
     ADVERSE_STATES,
     CLOCK_TOLERANCE_S,
@@ -38,21 +44,20 @@ DELIVERIES_AT_ONE_TIME_MAX: Final = 16
 REPORTED_STATES: Final = tuple(each for each in KycState if each != KycState.ACCOUNT_CLOSED)
 
 
-def check_states(state: ExchangeState, command: Command) -> None:
-    fields: Command = command if len(command) > 2 else (*command, ())
-    _, rows, seen = fields
+def check_states(state: ExchangeState, command: FullSetKycStates) -> None:
+    rows = command.rows
     if not 1 <= len(rows) <= ROWS_MAX:
         raise RefusedError(f"one command sets the KYC state of 1 to {ROWS_MAX} accounts")
     for name, kyc_state in rows:
         find("account", name, state.accounts)
         if kyc_state not in tuple(KycState):
             raise RefusedError(f"there is no KYC state {kyc_state}")
-    if not seen:
+    if not command.last_findings:
         return
-    if len(seen) != len(rows):
+    if len(command.last_findings) != len(rows):
         raise RefusedError("name the last finding of each account, or of none")
     last = state.kyc_findings.last_by_account()
-    for (name, kyc_state), known in zip(rows, seen, strict=True):
+    for (name, kyc_state), known in zip(rows, command.last_findings, strict=True):
         if kyc_state != KycState.AML_REVIEW and last.get(name, known) != known:
             raise RefusedError(
                 f"the KYC provider has a new finding about {name} ({last[name]}): read it, and "
@@ -60,10 +65,10 @@ def check_states(state: ExchangeState, command: Command) -> None:
             )
 
 
-def set_kyc_states(state: ExchangeState, command: Command) -> list[Event]:
+def set_kyc_states(state: ExchangeState, command: FullSetKycStates) -> list[Event]:
     """The first commands of an exchange name no operator, and overrule no report."""
     events: list[Event] = []
-    for name, kyc_state in command[1]:
+    for name, kyc_state in command.rows:
         record = state.kyc.of(name).with_state(int(kyc_state), state.last_time_ns)
         if state.operator:
             record = record._replace(decided_ns=state.last_time_ns)
@@ -71,19 +76,24 @@ def set_kyc_states(state: ExchangeState, command: Command) -> list[Event]:
     return events + continue_cancels(state)
 
 
-def set_kyc_rules(state: ExchangeState, command: Command) -> list[Event]:
+def set_kyc_rules(state: ExchangeState, command: SetKycRules) -> list[Event]:
     kyc = state.kyc
-    kyc.is_required, kyc.has_provider = map(bool, command[1:])
-    return [(int(EventKind.KYC_RULES_SET), "", kyc.is_required, kyc.has_provider)]
+    kyc.is_required = bool(command.is_required)
+    kyc.has_provider = bool(command.has_provider)
+    return [KycRulesSet(EventKind.KYC_RULES_SET, "", kyc.is_required, kyc.has_provider)]
 
 
-def note_personal_data(state: ExchangeState, command: Command) -> list[Event]:
+def note_personal_data(state: ExchangeState, command: NotePersonalData) -> list[Event]:
     """An unknown account passes, because personal data outlasts a reset of the exchange."""
-    _, name, change = command
-    if change not in tuple(DataChange):
-        raise RefusedError(f"there is no change {change} of personal data")
+    name = command.account
+    if command.change not in tuple(DataChange):
+        raise RefusedError(f"there is no change {command.change} of personal data")
     kyc_state = state.kyc.of(name).state
-    if change == DataChange.ERASE and name in state.accounts and kyc_state not in ENDED_STATES:
+    if (
+        command.change == DataChange.ERASE
+        and name in state.accounts
+        and kyc_state not in ENDED_STATES
+    ):
         raise RefusedError(
             f"{name} is {KycState(kyc_state).name}, and its owner must stay known: "
             f"`exchange compliance kyc set {name} account-closed` comes first"

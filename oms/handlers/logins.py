@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from replicated_exchange.oms.commands import Command, LinkUser
+from replicated_exchange.oms.commands import Command, LinkUser, ResetFactor, SetRateClass
 from replicated_exchange.oms.events import Event
 from replicated_exchange.oms.handlers.accounts import RefusedError
 from replicated_exchange.oms.handlers.users import (
@@ -57,52 +57,52 @@ def use_code(state: ExchangeState, command: Command) -> list[Event]:
     return put_user(state, user, attempt_id)
 
 
-def check_reset(state: ExchangeState, command: Command) -> User:
+def check_reset(state: ExchangeState, command: ResetFactor) -> User:
     """The user of a ResetFactor, or RefusedError."""
-    user = active_user(state, command[1])
+    user = active_user(state, command.name)
     if not user.has_factor:
         raise RefusedError(f"{user.name} has no second factor: `exchange users list` shows who has")
     return user
 
 
-def reset_factor(state: ExchangeState, command: Command) -> list[Event]:
+def reset_factor(state: ExchangeState, command: ResetFactor) -> list[Event]:
     user = check_reset(state, command)._replace(secret="", last_step=0, recovery=(), passkeys=())
     return put_user(state, with_logins_ended(state, user))
 
 
-def check_link(state: ExchangeState, command: Command) -> User:
+def check_link(state: ExchangeState, command: LinkUser) -> User:
     """The user of a LinkUser, or RefusedError."""
-    _, name, issuer, subject = LinkUser(*command)
-    user = active_user(state, name)
-    for text in (issuer, subject):
+    user = active_user(state, command.name)
+    for text in (command.issuer, command.subject):
         if not (0 < len(text) <= LONGEST_SUBJECT and text.isascii() and text.isprintable()):
             raise RefusedError(
                 f"an issuer and a subject have 1 to {LONGEST_SUBJECT} printable ASCII characters"
             )
-    other = state.users.with_subject(user.owner, issuer, subject)
-    if other is not None and other.name != name:
+    other = state.users.with_subject(user.owner, command.issuer, command.subject)
+    if other is not None and other.name != command.name:
         raise RefusedError(
-            f"subject {subject} logs in as {other.name} already: `exchange users password "
+            f"subject {command.subject} logs in as {other.name} already: `exchange users password "
             f"{other.name}` ends that"
         )
     return user
 
 
-def link_user(state: ExchangeState, command: Command) -> list[Event]:
-    user = check_link(state, command)._replace(password="", subject=tuple(command[2:]))
+def link_user(state: ExchangeState, command: LinkUser) -> list[Event]:
+    subject = command.issuer, command.subject
+    user = check_link(state, command)._replace(password="", subject=subject)
     return put_user(state, with_logins_ended(state, user))
 
 
-def check_rate_class(state: ExchangeState, command: Command) -> User:
+def check_rate_class(state: ExchangeState, command: SetRateClass) -> User:
     """The user of a SetRateClass, or RefusedError."""
-    _, name, rate_class = command
+    name = command.name
     user = active_user(state, name)
-    if rate_class and not RATE_CLASS.fullmatch(rate_class):
+    if command.rate_class and not RATE_CLASS.fullmatch(command.rate_class):
         raise RefusedError("a class has up to 16 small letters, digits, '-' and '_'")
     if not (user.account or user.firm):
         raise RefusedError(f"{name} uses the operations page, which has one limit for all users")
     return user
 
 
-def set_rate_class(state: ExchangeState, command: Command) -> list[Event]:
-    return put_user(state, check_rate_class(state, command)._replace(rate_class=command[2]))
+def set_rate_class(state: ExchangeState, command: SetRateClass) -> list[Event]:
+    return put_user(state, check_rate_class(state, command)._replace(rate_class=command.rate_class))

@@ -12,24 +12,42 @@ from replicated_exchange.oms.accounts.margin import (
     OwnMargin,
     rule_problems,
 )
-from replicated_exchange.oms.commands import Command
-from replicated_exchange.oms.events import Event, EventKind
+from replicated_exchange.oms.commands import (
+    SetAccountMargin,
+    SetMarginRates,
+    SetMarginRules,
+)
+from replicated_exchange.oms.events import (
+    AccountMarginSet,
+    Event,
+    EventKind,
+    MarginRatesSet,
+    MarginRulesSet,
+)
 from replicated_exchange.oms.handlers.accounts import RefusedError, find, ledger_of
 from replicated_exchange.oms.state.exchange_state import ExchangeState
 from replicated_exchange.oms.trading.margin_restatement import restate_positions
 
 
-def checked_rules(state: ExchangeState, command: Command) -> MarginRules:
+def rules_in(command: SetMarginRules) -> list[int | None]:
+    """The values of the command in the order of MarginRules, whose fields have the same names."""
+    return [getattr(command, name) for name in MarginRules._fields]
+
+
+def own_margin_in(command: SetAccountMargin) -> list[int | None]:
+    """The same for OwnMargin."""
+    return [getattr(command, name) for name in OwnMargin._fields]
+
+
+def checked_rules(state: ExchangeState, command: SetMarginRules) -> MarginRules:
     """The rules after a SetMarginRules, or RefusedError."""
-    _, initial_bps, short_bps, minimum, low, equity, liquidates, deadline_s, collar = command
-    said = initial_bps, short_bps, minimum, low, equity, liquidates, deadline_s, collar
-    rules = MarginRules(*_filled(said, ledger_of(state).margin_rules))
+    rules = MarginRules(*_filled(rules_in(command), ledger_of(state).margin_rules))
     if problems := rule_problems(rules):
         raise RefusedError("; ".join(problems))
     return rules
 
 
-def set_margin_rules(state: ExchangeState, command: Command) -> list[Event]:
+def set_margin_rules(state: ExchangeState, command: SetMarginRules) -> list[Event]:
     rules = checked_rules(state, command)
     ledger = ledger_of(state)
     ledger.margin_rules = rules
@@ -37,15 +55,14 @@ def set_margin_rules(state: ExchangeState, command: Command) -> list[Event]:
         security.rules = rules
         ledger.change_terms(security, security.sector)
     restate_positions(state)
-    return [(int(EventKind.MARGIN_RULES_SET), "", *rules)]
+    return [MarginRulesSet(EventKind.MARGIN_RULES_SET, "", *rules)]
 
 
-def checked_rates(state: ExchangeState, command: Command) -> list[tuple[Security, int, int]]:
+def checked_rates(state: ExchangeState, command: SetMarginRates) -> list[tuple[Security, int, int]]:
     """The instruments of a SetMarginRates with their new rates, or RefusedError."""
-    _, rows = command
     securities = ledger_of(state).securities
     changes = []
-    for symbol, *said in rows:
+    for symbol, *said in command.rates:
         security = find("instrument", symbol, securities)
         initial_bps, short_bps = _filled(said, (security.initial_bps, security.short_bps))
         for name, rate_bps in (("initial_bps", initial_bps), ("short_bps", short_bps)):
@@ -55,23 +72,25 @@ def checked_rates(state: ExchangeState, command: Command) -> list[tuple[Security
     return changes
 
 
-def set_margin_rates(state: ExchangeState, command: Command) -> list[Event]:
+def set_margin_rates(state: ExchangeState, command: SetMarginRates) -> list[Event]:
     events: list[Event] = []
     for security, initial_bps, short_bps in checked_rates(state, command):
         security.initial_bps, security.short_bps = initial_bps, short_bps
         ledger_of(state).change_terms(security, security.sector)
         events.append(
-            (int(EventKind.MARGIN_RATES_SET), "", security.symbol, initial_bps, short_bps)
+            MarginRatesSet(EventKind.MARGIN_RATES_SET, "", security.symbol, initial_bps, short_bps)
         )
     restate_positions(state)
     return events
 
 
-def checked_own_margin(state: ExchangeState, command: Command) -> tuple[AccountState, OwnMargin]:
+def checked_own_margin(
+    state: ExchangeState, command: SetAccountMargin
+) -> tuple[AccountState, OwnMargin]:
     """The account of a SetAccountMargin with its new values, or RefusedError."""
-    _, name, *said = command
+    name = command.account
     account = find("account", name, ledger_of(state).accounts)
-    own = OwnMargin(*_filled(said, account.own_margin or OwnMargin()))
+    own = OwnMargin(*_filled(own_margin_in(command), account.own_margin or OwnMargin()))
     if problems := own.problems():
         raise RefusedError("; ".join(problems))
     if account.account_type != AccountType.MARGIN and own != OwnMargin():
@@ -82,11 +101,11 @@ def checked_own_margin(state: ExchangeState, command: Command) -> tuple[AccountS
     return account, own
 
 
-def set_account_margin(state: ExchangeState, command: Command) -> list[Event]:
+def set_account_margin(state: ExchangeState, command: SetAccountMargin) -> list[Event]:
     account, own = checked_own_margin(state, command)
     ledger_of(state).set_own_margin(account, own)
     account.review()
-    return [(int(EventKind.ACCOUNT_MARGIN_SET), "", account.name, *own)]
+    return [AccountMarginSet(EventKind.ACCOUNT_MARGIN_SET, "", account.name, *own)]
 
 
 def _filled(said: Iterable[int | None], present: Iterable[int]) -> list[int]:

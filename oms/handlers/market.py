@@ -6,7 +6,14 @@ from typing import Final, TypeAlias
 
 from replicated_exchange.oms.accounts.limits import Scope, Status
 from replicated_exchange.oms.accounts.statuses import Party
-from replicated_exchange.oms.commands import Command
+from replicated_exchange.oms.commands import (
+    Command,
+    FullEndDay,
+    PostponePhases,
+    ResumeTrading,
+    SetProtection,
+    SetTradingState,
+)
 from replicated_exchange.oms.events import CancelReason, Event, EventKind, TradingState
 from replicated_exchange.oms.events.codes import DELISTING_REASON
 from replicated_exchange.oms.handlers.accounts import RefusedError
@@ -224,26 +231,24 @@ def _follow_operator(
     return submit(state, JobKind.FOLLOW_OPERATORS, stages)
 
 
-def set_protection(state: ExchangeState, command: Command) -> list[Event]:
+def set_protection(state: ExchangeState, command: SetProtection) -> list[Event]:
     """Invalid rules, or no reference data, produce no event: an operator's mistake must not stop
     the nodes."""
-    _, values, rows = command
-    if not state.is_loaded or protection_problems(values, rows):
+    if not state.is_loaded or protection_problems(command.rules, command.instruments):
         return []
-    if len(values) == len(NO_PROTECTION) and not state.rules.restricts_short_sales:
+    if len(command.rules) == len(NO_PROTECTION) and not state.rules.restricts_short_sales:
         return []
-    return _follow_operator(state, protection_stages(values, rows))
+    return _follow_operator(state, protection_stages(command.rules, command.instruments))
 
 
-def set_trading_state(state: ExchangeState, command: Command) -> list[Event]:
+def set_trading_state(state: ExchangeState, command: SetTradingState) -> list[Event]:
     """The schedule does not override a halt or close set here. Neither does opening all
     instruments, because the operator may overlook those halted individually. Under rules 3 and 4
     an unknown symbol or trading state arrives here, and produces no event."""
-    _, symbol, trading_state, reason = command
-    if not state.listings_of(symbol) or trading_state not in tuple(TradingState):
+    if not state.listings_of(command.symbol) or command.trading_state not in tuple(TradingState):
         return []
-    change = stage(StageKind.SET_STATE, symbol, int(trading_state), reason)
-    return _follow_operator(state, (change,), (symbol, trading_state))
+    change = stage(StageKind.SET_STATE, command.symbol, int(command.trading_state), command.reason)
+    return _follow_operator(state, (change,), (command.symbol, command.trading_state))
 
 
 @stage_of(StageKind.SET_STATE)
@@ -317,12 +322,13 @@ def reopen_market(state: ExchangeState, command: Command) -> list[Event]:
     return submit(state, JobKind.INTERRUPT, (stage(StageKind.INTERRUPT_ALL, call_ns),))
 
 
-def resume_trading(state: ExchangeState, command: Command) -> list[Event]:
+def resume_trading(state: ExchangeState, command: ResumeTrading) -> list[Event]:
     """SetTradingState with the state of the current phase; CLOSED before a scheduled day."""
-    _, symbol, reason = command
-    if not state.listings_of(symbol):
+    if not state.listings_of(command.symbol):
         return []
-    return _follow_operator(state, (stage(StageKind.RESUME, symbol, reason),), (symbol, None))
+    return _follow_operator(
+        state, (stage(StageKind.RESUME, command.symbol, command.reason),), (command.symbol, None)
+    )
 
 
 @stage_of(StageKind.RESUME)
@@ -348,21 +354,20 @@ def schedule_trading_day(state: ExchangeState, command: Command) -> list[Event]:
     return []
 
 
-def postpone_phases(state: ExchangeState, command: Command) -> list[Event]:
-    _, date, phases, awaits_gateways = command
+def postpone_phases(state: ExchangeState, command: PostponePhases) -> list[Event]:
     day = state.trading_day
-    if date == day.date:
-        for number, begins_ns in phases:
+    if command.date == day.date:
+        for number, begins_ns in command.phases:
             day.postpone(number, begins_ns)
-        awaited = phases[0][0] if awaits_gateways and phases else 0
+        awaited = command.phases[0][0] if command.awaits_gateways and command.phases else 0
         day.awaited = awaited if awaited < len(day.phases) else 0
     return []
 
 
-def end_day(state: ExchangeState, command: Command) -> list[Event]:
+def end_day(state: ExchangeState, command: FullEndDay) -> list[Event]:
     """End the day and drop the rest of its schedule. The end that another partition has taken comes
     both from its operator and from a relay, and the first of them counts."""
-    _, ended_ns = (*command, 0) if len(command) == 1 else command
+    ended_ns = command.ended_ns
     if ended_ns and ended_ns <= state.partitions.day_ended_ns:
         return []
     events = _follow_operator(state, (stage(StageKind.END_DAY_NOW),))

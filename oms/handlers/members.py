@@ -4,11 +4,26 @@ from __future__ import annotations
 
 from typing import Final
 
+from replicated_exchange.oms import wire
 from replicated_exchange.oms.accounts.limit_sums import DAY_LOSS, EVERY_ACCOUNT, DaySums
 from replicated_exchange.oms.accounts.limits import NO_LIMITS, Scope, Setter, Status, limit_text
 from replicated_exchange.oms.accounts.statuses import Party
-from replicated_exchange.oms.commands import Command, CommandKind
-from replicated_exchange.oms.events import Event, EventKind
+from replicated_exchange.oms.commands import (
+    CommandKind,
+    FullAddUser,
+    MoveAccount,
+    RemoveSessions,
+    RevokeUser,
+    SetLimits,
+)
+from replicated_exchange.oms.events import (
+    AccountMoved,
+    ChangeEnded,
+    Event,
+    EventKind,
+    SessionClosed,
+    SessionRemoved,
+)
 from replicated_exchange.oms.events.codes import ChangeEnding
 from replicated_exchange.oms.events.users import UserRole
 from replicated_exchange.oms.handlers.accounts import (
@@ -18,7 +33,7 @@ from replicated_exchange.oms.handlers.accounts import (
     set_limits,
 )
 from replicated_exchange.oms.handlers.session_accounts import follow_lists, put_list
-from replicated_exchange.oms.handlers.users import firm_in, revoke_user
+from replicated_exchange.oms.handlers.users import revoke_user
 from replicated_exchange.oms.state.exchange_state import ExchangeState
 from replicated_exchange.oms.state.order_state import SpecialOrder
 from replicated_exchange.oms.state.partitions import Canceled
@@ -36,10 +51,9 @@ from replicated_exchange.oms.trading.special_trading import SpecialTrading
 _LONGEST_FIRM: Final = 12
 
 
-def check_removal(state: ExchangeState, command: Command) -> list[Session]:
+def check_removal(state: ExchangeState, command: RemoveSessions) -> list[Session]:
     """The sessions that a RemoveSessions names."""
-    _, names = command
-    sessions = [find("session", name, state.sessions) for name in dict.fromkeys(names)]
+    sessions = [find("session", name, state.sessions) for name in dict.fromkeys(command.sessions)]
     for session in sessions:
         if session.is_removed:
             raise RefusedError(f"session {session.name} is removed already")
@@ -52,15 +66,19 @@ def check_removal(state: ExchangeState, command: Command) -> list[Session]:
     return sessions
 
 
-def remove_sessions(state: ExchangeState, command: Command) -> list[Event]:
+def remove_sessions(state: ExchangeState, command: RemoveSessions) -> list[Event]:
     """The first cancels precede SessionRemoved, so that a client gets them before its logout."""
     sessions = check_removal(state, command)
     counts = withdraw_orders(state, sessions, "")
     ends = [event for each in sessions for event in put_list(state, each, ())]
     for session, count in zip(sessions, counts, strict=True):
-        ends.append((int(EventKind.SESSION_REMOVED), session.name, count))
+        ends.append(SessionRemoved(EventKind.SESSION_REMOVED, session.name, orders=count))
         if session.is_open:
-            ends.append((int(EventKind.SESSION_CLOSED), session.name, session.gateway_id, count))
+            ends.append(
+                SessionClosed(
+                    EventKind.SESSION_CLOSED, session.name, session.gateway_id, canceled=count
+                )
+            )
         session.remove()
         if state.partitions.is_home:
             state.share_cancel(Canceled.SESSION, session.name)
@@ -68,9 +86,10 @@ def remove_sessions(state: ExchangeState, command: Command) -> list[Event]:
     return continue_cancels(state) + ends
 
 
-def check_move(state: ExchangeState, command: Command) -> None:
+def check_move(state: ExchangeState, command: MoveAccount) -> None:
     """Refuse a wrong MoveAccount, and one that would take either firm to one of its limits."""
-    _, name, firm, is_new_firm = command
+    name = command.account
+    firm = command.firm
     old_firm = find("account", name, state.accounts).firm
     if firm == old_firm:
         raise RefusedError(f"{name} belongs to firm {firm} already")
@@ -78,7 +97,7 @@ def check_move(state: ExchangeState, command: Command) -> None:
         raise RefusedError(f"the name of a firm has 1 to {_LONGEST_FIRM} ASCII characters")
     if problem := state.spellings["firm"].problem("firm", [firm], state.accounts_of):
         raise RefusedError(problem)
-    if firm not in state.accounts_of and not is_new_firm:
+    if firm not in state.accounts_of and not command.is_new_firm:
         raise RefusedError(
             f"there is no firm {firm}: `exchange accounts list` shows those there are, and "
             "--new-firm starts one"
@@ -108,9 +127,9 @@ def check_move(state: ExchangeState, command: Command) -> None:
                 )
 
 
-def move_account(state: ExchangeState, command: Command) -> list[Event]:
+def move_account(state: ExchangeState, command: MoveAccount) -> list[Event]:
     check_move(state, command)
-    return carry_out_move(state, *command[1:3])
+    return carry_out_move(state, command.account, command.firm)
 
 
 def carry_out_move(state: ExchangeState, name: str, firm: str) -> list[Event]:
@@ -131,8 +150,10 @@ def carry_out_move(state: ExchangeState, name: str, firm: str) -> list[Event]:
     symbols = _regroup_orders(state, name, firm)
     orders = sum(session.count_of(name) for session in sessions)
     rows = tuple((*party, status) for party, status in kept.items())
-    head = int(EventKind.ACCOUNT_MOVED), "", name, old_firm, firm
-    events: list[Event] = [(*head, orders, rows, revoked)]
+    # This event always has `revoked`, even if it is empty.
+    events: list[Event] = [
+        AccountMoved(EventKind.ACCOUNT_MOVED, "", name, old_firm, firm, orders, rows, revoked)
+    ]
     events += define_accounts(state, [name]) + of_mandates
     for symbol, status, _ in state.statuses.rows_of(int(Scope.FIRM), firm):
         party = Party(int(Scope.FIRM), firm, symbol)
@@ -163,12 +184,17 @@ def _end_firm(state: ExchangeState, firm: str, users: tuple[str, ...]) -> list[E
     firm's own statuses and limits. None of them may bind a later firm of the same name."""
     events: list[Event] = []
     for user in users:
-        events += revoke_user(state, (int(CommandKind.REVOKE_USER), user))
+        events += revoke_user(state, RevokeUser(CommandKind.REVOKE_USER, user))
     for number, proposal in state.proposals.pending(state.last_time_ns):
-        if proposal.command[0] == CommandKind.ADD_USER and firm_in(proposal.command) == firm:
+        waiting = wire.read_command(proposal.command)
+        if isinstance(waiting, FullAddUser) and waiting.firm == firm:
             del state.proposals.waiting[number]
             ending = int(ChangeEnding.OVERTAKEN)
-            events.append((int(EventKind.CHANGE_ENDED), "", number, proposal.operator, ending))
+            events.append(
+                ChangeEnded(
+                    EventKind.CHANGE_ENDED, "", number, proposed_by=proposal.operator, ending=ending
+                )
+            )
     whose = int(Scope.FIRM), firm
     for symbol, _, by_firm in state.statuses.rows_of(*whose):
         if by_firm:
@@ -177,8 +203,8 @@ def _end_firm(state: ExchangeState, firm: str, users: tuple[str, ...]) -> list[E
             events += announce_status(state, party, int(Status.ACTIVE), [], by_firm=True)
     by_setter = {} if state.ledger is None else state.ledger.limits.get(whose, {})
     if by_setter.get(Setter.FIRM, NO_LIMITS) != NO_LIMITS:
-        head = int(CommandKind.SET_LIMITS), int(Setter.FIRM), *whose
-        events += set_limits(state, (*head, tuple(NO_LIMITS)))
+        removal = SetLimits(CommandKind.SET_LIMITS, int(Setter.FIRM), *whose, tuple(NO_LIMITS))
+        events += set_limits(state, removal)
     return events
 
 

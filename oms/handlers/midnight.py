@@ -13,7 +13,7 @@ from __future__ import annotations
 from typing import Final
 
 from replicated_exchange.oms.calendar import ZoneChange
-from replicated_exchange.oms.commands import Command, CommandKind, Settle
+from replicated_exchange.oms.commands import Command, CommandKind, SetTimeZone, Settle
 from replicated_exchange.oms.events import Event, EventKind
 from replicated_exchange.oms.handlers.accounts import RefusedError
 from replicated_exchange.oms.handlers.clearing import settle
@@ -47,17 +47,15 @@ _BOOKKEEPING: Final = (
 """The jobs that no close may divide. None of them trades, or waits for a job that does."""
 
 
-def check_time_zone(state: ExchangeState, command: Command) -> None:
-    _, zone = command
-    if not (zone.isascii() and zone.isprintable() and 0 < len(zone) <= 64):
+def check_time_zone(state: ExchangeState, command: SetTimeZone) -> None:
+    if not (command.zone.isascii() and command.zone.isprintable() and 0 < len(command.zone) <= 64):
         raise RefusedError("a time zone has a name such as America/New_York")
     if len(state.dates.changes) >= CHANGES_MAX:
         raise RefusedError(f"the time zone can change {CHANGES_MAX} times: keep {state.dates.zone}")
 
 
-def set_time_zone(state: ExchangeState, command: Command) -> list[Event]:
-    _, zone = command
-    state.dates.wanted_zone = "" if zone == state.dates.zone else zone
+def set_time_zone(state: ExchangeState, command: SetTimeZone) -> list[Event]:
+    state.dates.wanted_zone = "" if command.zone == state.dates.zone else command.zone
     return []
 
 

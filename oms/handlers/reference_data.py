@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 
-from replicated_exchange.oms.commands import Command
+from replicated_exchange.oms.commands import ChangeAccounts, FullAddReferenceData
 from replicated_exchange.oms.events import Event
 from replicated_exchange.oms.handlers.accounts import RefusedError, add_to_ledger, find
 from replicated_exchange.oms.handlers.kyc import submit_new_accounts
@@ -20,34 +20,34 @@ from replicated_exchange.oms.state.sessions import Session
 from replicated_exchange.oms.trading import reports
 from replicated_exchange.oms.trading.account_descriptions import report_accounts
 from replicated_exchange.oms.trading.records import define_accounts, define_sessions
+from replicated_exchange.oms.wire import filled
 
 
-def add_reference_data(state: ExchangeState, command: Command) -> list[Event]:
+def add_reference_data(state: ExchangeState, command: FullAddReferenceData) -> list[Event]:
     """Existing entries are unchanged, and invalid ones are skipped. InstrumentAdded is left out
     after the end of a day, because the next day announces all."""
-    _, instruments, accounts, sessions, funds = command if len(command) > 4 else (*command, ())
-    returning = _returning_sessions(state, sessions)
-    for symbol, *_ in instruments:
+    returning = _returning_sessions(state, command.sessions)
+    for symbol, *_ in command.instruments:
         if symbol in state.indices.by_name:
             raise RefusedError(f"{symbol} is an index: give the instrument another symbol")
     added = []
-    for account in map(Account._make, accounts):
+    for account in map(Account._make, command.accounts):
         if account.account not in state.accounts and not account_problems(account):
             state.add_account(account)
             added.append(account)
-    opened = [] if state.ledger is None else add_to_ledger(state, added, funds)
+    opened = [] if state.ledger is None else add_to_ledger(state, added, command.funds)
     opened += submit_new_accounts(state, (account.account for account in added))
     for session in returning:
         session.is_removed = False
     state.choose_warned_sessions(returning)
     with_new_sessions, defined = [], [session.name for session in returning]
-    for name, account_name in sessions:
+    for name, account_name in command.sessions:
         if name and name not in state.sessions and account_name in state.accounts:
             state.guard_session(state.add_session(name, account_name))
             with_new_sessions.append(account_name)
             defined.append(name)
     events: list[Event] = []
-    for symbol, *terms in instruments:
+    for symbol, *terms in command.instruments:
         stock_locate = len(state.listings) + 1
         instrument = Instrument(symbol, stock_locate, *terms)
         if symbol not in state.listings and not instrument_problems(instrument, stock_locate):
@@ -76,12 +76,11 @@ def _returning_sessions(state: ExchangeState, rows: Iterable[Sequence[str]]) -> 
     return returning
 
 
-def change_accounts(state: ExchangeState, command: Command) -> list[Event]:
-    _, rows = command
+def change_accounts(state: ExchangeState, command: ChangeAccounts) -> list[Event]:
     changed: dict[str, Account] = {}
-    for name, max_order_quantity, max_order_value in rows:
+    for name, max_order_quantity, max_order_value in command.accounts:
         firm = find("account", name, state.accounts).firm
-        account = Account(name, firm, max_order_quantity, max_order_value)
+        account = Account(name, firm, filled(max_order_quantity), filled(max_order_value))
         if problems := account_problems(account):
             raise RefusedError("; ".join(problems))
         changed[name] = account

@@ -12,6 +12,7 @@ from itertools import islice
 from typing import Final
 
 from replicated_exchange.matching.types import BUY, is_within
+from replicated_exchange.oms import wire
 from replicated_exchange.oms.accounts.fee_rates import Rate
 from replicated_exchange.oms.accounts.ledger import Position
 from replicated_exchange.oms.commands import ExecutedSide
@@ -19,10 +20,12 @@ from replicated_exchange.oms.events import (
     AccountBooked,
     Event,
     EventKind,
+    ExecutionBusted,
     Liquidity,
+    OrderExecutedAway,
 )
 from replicated_exchange.oms.events.order_fields import OrderFields
-from replicated_exchange.oms.handlers.busts import reduce_exits
+from replicated_exchange.oms.handlers.busts import event_start, reduce_exits
 from replicated_exchange.oms.price import format_price
 from replicated_exchange.oms.state.exchange_state import ExchangeState
 from replicated_exchange.oms.state.order_state import Order
@@ -127,14 +130,42 @@ def correct_fill(state: ExchangeState, fill: Fill, quantity: int, price: int) ->
     after = with_more_executed(without, quantity, price)
     terms, link, *_ = *(reports.terms_and_link(order) if order else ()), (), ()
     days_before = int(is_before_the_session(state, fill.number))
-    where = child.venue, child.child_id
-    voided = old.last_qty, old.last_price, 0, fill.execution_seq, days_before, terms, old.fee, link
-    more = *where, fill.number, quantity > 0, _adjustments(bookings)
-    events: list[Event] = [(int(EventKind.EXECUTION_BUSTED), *without[1:], *voided, *more)]
+    # Both events always have all their optional fields.
+    voided = ExecutionBusted(
+        *event_start(EventKind.EXECUTION_BUSTED, without),
+        last_qty=old.last_qty,
+        last_price=old.last_price,
+        match_number=0,
+        execution_seq=fill.execution_seq,
+        days_before=days_before,
+        terms=terms,
+        fee=old.fee,
+        link=link,
+        venue=child.venue,
+        child_id=child.child_id,
+        fill_number=fill.number,
+        is_corrected=quantity > 0,
+        adjustments=_adjustments(bookings),
+    )
+    events: list[Event] = [voided]
     if quantity:
-        trade = quantity, price, 0, int(Liquidity.REMOVED), terms, fee
-        rest = *where, fill.exec_ids[-1], link, fill.number, True, days_before
-        events.append((int(EventKind.ORDER_EXECUTED_AWAY), *after[1:], *trade, *rest))
+        corrected = OrderExecutedAway(
+            *event_start(EventKind.ORDER_EXECUTED_AWAY, after),
+            last_qty=quantity,
+            last_price=price,
+            match_number=0,
+            liquidity=int(Liquidity.REMOVED),
+            terms=terms,
+            fee=fee,
+            venue=child.venue,
+            child_id=child.child_id,
+            exec_id=fill.exec_ids[-1],
+            link=link,
+            fill_number=fill.number,
+            is_correction=True,
+            days_before=days_before,
+        )
+        events.append(corrected)
         fill.execution_seq, fills.is_unnumbered = 0, True
     fills.note_order(after)
     if order is not None:
@@ -167,7 +198,7 @@ def _adjustments(bookings: list[Event]) -> tuple[tuple[str, str, int, int], ...]
     amounts, shares = Counter[tuple[str, str]](), Counter[tuple[str, str]]()
     for event in bookings:
         if event[0] == EventKind.ACCOUNT_BOOKED:
-            booked = AccountBooked(*event)
+            booked = wire.read(AccountBooked, event)
             amounts[booked.symbol, booked.note] += booked.amount
             shares[booked.symbol, booked.note] += booked.quantity
     return tuple(

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from typing import Final
 
-from replicated_exchange.oms.commands import ALL_OF_THE_FIRM, Command
+from replicated_exchange.oms.commands import ALL_OF_THE_FIRM, SetSessionAccounts
 from replicated_exchange.oms.events import Event, EventKind
 from replicated_exchange.oms.handlers.accounts import RefusedError, find
 from replicated_exchange.oms.state.exchange_state import ExchangeState
@@ -24,33 +24,34 @@ ACCOUNTS_MAX: Final = 10_000
 """The most accounts that one command gives a session. The command runs in one piece."""
 
 
-def check_accounts(state: ExchangeState, command: Command) -> None:
+def check_accounts(state: ExchangeState, command: SetSessionAccounts) -> None:
     """Refuse a wrong SetSessionAccounts."""
-    _, name, accounts = command
+    name = command.session_name
     session = find("session", name, state.sessions)
     own, firm = session.account.account, session.account.firm
     if session.is_removed:
         raise RefusedError(f"session {name} is removed: `exchange config apply` adds it again")
     if name == web_session(own):
         raise RefusedError(f"{name} is the session of web users, who trade only for {own}")
-    if tuple(accounts) != ALL_OF_THE_FIRM:
-        for account in accounts:
+    if tuple(command.accounts) != ALL_OF_THE_FIRM:
+        for account in command.accounts:
             if (other := find("account", account, state.accounts).firm) != firm:
                 raise RefusedError(
                     f"account {account} belongs to firm {other}, and session {name} to firm "
                     f"{firm}: a session trades only for accounts of its own firm"
                 )
-    if (count := len(_covered(state, session, accounts))) > ACCOUNTS_MAX:
+    if (count := len(_covered(state, session, command.accounts))) > ACCOUNTS_MAX:
         raise RefusedError(
             f"session {name} would trade for {count:,} accounts, and at most {ACCOUNTS_MAX:,} are "
             "allowed: divide them among several sessions"
         )
 
 
-def set_session_accounts(state: ExchangeState, command: Command) -> list[Event]:
+def set_session_accounts(state: ExchangeState, command: SetSessionAccounts) -> list[Event]:
     check_accounts(state, command)
-    _, name, accounts = command
-    return put_list(state, state.sessions[name], accounts) + continue_cancels(state)
+    return put_list(
+        state, state.sessions[command.session_name], command.accounts
+    ) + continue_cancels(state)
 
 
 def put_list(state: ExchangeState, session: Session, accounts: Sequence[str]) -> list[Event]:

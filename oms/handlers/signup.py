@@ -7,7 +7,13 @@ import re
 from typing import Final
 
 from replicated_exchange.oms.accounts.limits import NO_LIMITS, Scope, Setter
-from replicated_exchange.oms.commands import Command, CommandKind
+from replicated_exchange.oms.commands import (
+    Command,
+    CommandKind,
+    FullAddReferenceData,
+    FullAddUser,
+    SetLimits,
+)
 from replicated_exchange.oms.events import Event, EventKind
 from replicated_exchange.oms.events.users import TO_WEB_GATEWAYS, UserRole
 from replicated_exchange.oms.handlers.accounts import set_limits
@@ -85,7 +91,7 @@ def sign_up(state: ExchangeState, command: Command) -> list[Event]:
     team = invitation.team if invitation else ""
     events = [] if team else _open_account(state, name)
     trader = user, team or name, int(UserRole.TRADER), (password, "", b"")
-    (kind, owner, _, *rest), *sessions = add_user(state, (CommandKind.ADD_USER, *trader))
+    (kind, owner, _, *rest), *sessions = add_user(state, FullAddUser(CommandKind.ADD_USER, *trader))
     if not team:
         add_customer(state, name)
     if invitation and state.rules.keeps_cohorts:
@@ -101,11 +107,11 @@ def _open_account(state: ExchangeState, name: str) -> list[Event]:
     account = name, rules.firm or name, rules.max_order_quantity, rules.max_order_value
     funds = name, rules.account_type, rules.cash
     events = add_reference_data(
-        state, (CommandKind.ADD_REFERENCE_DATA, (), (account,), (), (funds,))
+        state, FullAddReferenceData(CommandKind.ADD_REFERENCE_DATA, (), (account,), (), (funds,))
     )
     if rules.limits != NO_LIMITS:
         whose = int(Setter.EXCHANGE), int(Scope.ACCOUNT), name
-        events += set_limits(state, (CommandKind.SET_LIMITS, *whose, rules.limits))
+        events += set_limits(state, SetLimits(CommandKind.SET_LIMITS, *whose, rules.limits))
     if rules.cash and not rules.allows_payouts:
         state.bookings.blocks[name] = BLOCK_NOTE
         events.append((int(EventKind.PAYOUTS_BLOCKED), "", name, True, BLOCK_NOTE))

@@ -6,9 +6,17 @@ from collections.abc import Iterable
 from itertools import islice
 from typing import Any, Final
 
-from replicated_exchange.oms.commands import Command, SetUserRole
+from replicated_exchange.oms.commands import (
+    Command,
+    FullAddUser,
+    FullAddUserKey,
+    RevokeUser,
+    RevokeUserKey,
+    SetPassword,
+    SetUserRole,
+)
 from replicated_exchange.oms.credentials import WITHHELD
-from replicated_exchange.oms.events import Event, EventKind
+from replicated_exchange.oms.events import Event, EventKind, UserRevoked
 from replicated_exchange.oms.events.users import TO_OPERATIONS_PAGES, TO_WEB_GATEWAYS, UserRole
 from replicated_exchange.oms.handlers.accounts import RefusedError, no_such
 from replicated_exchange.oms.handlers.queries import in_parts
@@ -33,20 +41,16 @@ _QUERIES_WAITING_MAX: Final = 1_024
 _USERS_REPORTED: Final = int(EventKind.USERS_REPORTED)
 
 
-def firm_in(command: Command) -> str:
-    """The firm that an AddUser names, or ""."""
-    return str(command[5]) if len(command) > 5 else ""
-
-
-def check_firm(state: ExchangeState, command: Command) -> None:
+def check_firm(state: ExchangeState, command: FullAddUser) -> None:
     """Refuse a risk user of an unknown firm. A proposal must not wait for a firm of that name."""
-    if (firm := firm_in(command)) and firm not in state.accounts_of:
-        raise RefusedError(no_such("firm", firm))
+    if command.firm and command.firm not in state.accounts_of:
+        raise RefusedError(no_such("firm", command.firm))
 
 
-def add_user(state: ExchangeState, command: Command) -> list[Event]:
-    fields: Command = (*command, *("", 0)[len(command) - 5 :])
-    _, name, account, role, (password, key_id, digest), firm, key_end_s = fields
+def add_user(state: ExchangeState, command: FullAddUser) -> list[Event]:
+    name = command.name
+    account = command.account
+    password, key_id, digest = command.credentials
     check_firm(state, command)
     before = state.users.get(name)
     _check_account(state, account)
@@ -56,9 +60,9 @@ def add_user(state: ExchangeState, command: Command) -> list[Event]:
         raise RefusedError(f"there are {most} users, the most that are allowed")
     _check_session(state, account)
     generation = state.restores.generation_after(0 if before is None else before.generation)
-    user = User(name, account, role, generation, password, (), firm=firm)
+    user = User(name, account, command.role, generation, password, (), firm=command.firm)
     if key_id:
-        user = user.with_key(key_id, digest, key_end_s)
+        user = user.with_key(key_id, digest, command.key_end_s)
     return put_user(state, _checked(state, user)) + _open_session(state, account)
 
 
@@ -89,23 +93,24 @@ def _open_session(state: ExchangeState, account: str) -> list[Event]:
     return define_sessions(state, [name]) + report_accounts(state, [account] * has_others)
 
 
-def add_user_key(state: ExchangeState, command: Command) -> list[Event]:
-    fields: Command = command if len(command) > 3 else (*command, 0)
-    _, name, (key_id, digest), end_s = fields
-    user = active_user(state, name).with_key(key_id, digest, end_s)
+def add_user_key(state: ExchangeState, command: FullAddUserKey) -> list[Event]:
+    key_id, digest = command.key
+    user = active_user(state, command.name).with_key(key_id, digest, command.key_end_s)
     return put_user(state, _checked(state, user))
 
 
-def with_new_role(state: ExchangeState, command: Command) -> User:
+def with_new_role(state: ExchangeState, command: SetUserRole) -> User:
     """The user as a SetUserRole would leave it, or RefusedError. A program must not go on trading
     for another account, so the keys stay only if the account and the firm do."""
-    _, name, role, account, firm = SetUserRole(*command)
+    name = command.name
+    account = command.account
+    firm = command.firm
     before = active_user(state, name)
-    user = before._replace(role=role)
+    user = before._replace(role=command.role)
     if (account or firm) and (account, firm) != (before.account, before.firm):
         user = user._replace(account=account, firm=firm, keys=(), key_ends=())
-    is_for_members = role in (UserRole.TRADER, UserRole.RISK) or (
-        role not in STAFF_ROLES and user.owner == TO_WEB_GATEWAYS
+    is_for_members = command.role in (UserRole.TRADER, UserRole.RISK) or (
+        command.role not in STAFF_ROLES and user.owner == TO_WEB_GATEWAYS
     )
     if is_for_members != (before.owner == TO_WEB_GATEWAYS):
         raise RefusedError(
@@ -123,12 +128,12 @@ def with_new_role(state: ExchangeState, command: Command) -> User:
     return user
 
 
-def set_user_role(state: ExchangeState, command: Command) -> list[Event]:
-    user, before = with_new_role(state, command), active_user(state, command[1])
+def set_user_role(state: ExchangeState, command: SetUserRole) -> list[Event]:
+    user, before = with_new_role(state, command), active_user(state, command.name)
     events = put_user(state, with_logins_ended(state, user)) + _open_session(state, user.account)
     has_left = before.account not in ("", user.account)
     if has_left or _is_reported_officer(state, before):  # its webhooks and mail must end
-        events.append((int(EventKind.USER_REVOKED), "", user.name, before.account))
+        events.append(UserRevoked(EventKind.USER_REVOKED, "", user.name, before.account))
     return events
 
 
@@ -136,8 +141,8 @@ def _is_reported_officer(state: ExchangeState, user: User) -> bool:
     return user.role == UserRole.COMPLIANCE and state.rules.reports_former_officers
 
 
-def revoke_user(state: ExchangeState, command: Command) -> list[Event]:
-    _, name = command
+def revoke_user(state: ExchangeState, command: RevokeUser) -> list[Event]:
+    name = command.name
     user = active_user(state, name)
     generation = state.restores.generation_after(user.generation)
     nobody = User(name, user.account, int(UserRole.NOBODY), generation, "", ())
@@ -145,12 +150,12 @@ def revoke_user(state: ExchangeState, command: Command) -> list[Event]:
     state.cohorts.forget(name)
     events = put_user(state, nobody._replace(firm=user.firm))
     if (user.account and state.rules.reports_revocations) or _is_reported_officer(state, user):
-        events.append((int(EventKind.USER_REVOKED), "", name, user.account))
+        events.append(UserRevoked(EventKind.USER_REVOKED, "", name, user.account))
     return events
 
 
-def revoke_user_key(state: ExchangeState, command: Command) -> list[Event]:
-    _, key_id = command
+def revoke_user_key(state: ExchangeState, command: RevokeUserKey) -> list[Event]:
+    key_id = command.key_id
     user = state.users.owner_of(key_id)
     if user is None:
         raise RefusedError(no_such_key(key_id))
@@ -174,14 +179,14 @@ def change_password(state: ExchangeState, command: Command) -> list[Event]:
     return put_user(state, with_logins_ended(state, user.with_password(password)))
 
 
-def check_user(state: ExchangeState, command: Command) -> User:
+def check_user(state: ExchangeState, command: FullAddUserKey | SetPassword) -> User:
     """The user of a SetPassword or an AddUserKey, or RefusedError."""
-    return active_user(state, command[1])
+    return active_user(state, command.name)
 
 
-def set_password(state: ExchangeState, command: Command) -> list[Event]:
-    user, (password,) = check_user(state, command), command[2]
-    user = user.with_password(password)._replace(subject=())
+def set_password(state: ExchangeState, command: SetPassword) -> list[Event]:
+    (password,) = command.password
+    user = check_user(state, command).with_password(password)._replace(subject=())
     return put_user(state, with_logins_ended(state, user))
 
 

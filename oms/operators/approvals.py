@@ -7,11 +7,24 @@ a proposal until another person approves it. See docs/records/audit.md.
 from __future__ import annotations
 
 from collections.abc import Callable, Container, Mapping
-from typing import Final, TypeAlias
+from typing import Any, Final, TypeAlias
 
+from replicated_exchange.oms import wire
 from replicated_exchange.oms.audience import Audience
-from replicated_exchange.oms.commands import Command, CommandKind, GrantRole
-from replicated_exchange.oms.events import Event, EventKind, OperatorActed
+from replicated_exchange.oms.commands import (
+    ApproveChange,
+    Command,
+    CommandKind,
+    SetApprovals,
+)
+from replicated_exchange.oms.events import (
+    ApprovalsSet,
+    ChangeEnded,
+    ChangeProposed,
+    Event,
+    EventKind,
+    OperatorActed,
+)
 from replicated_exchange.oms.events.codes import ChangeEnding
 from replicated_exchange.oms.handlers.accounts import RefusedError
 from replicated_exchange.oms.operators import persons, rules_4
@@ -22,24 +35,17 @@ from replicated_exchange.oms.operators.reach import check_reach, pass_on, share_
 from replicated_exchange.oms.refusals import refusal_event
 from replicated_exchange.oms.state.approvals import PROPOSALS_MAX, Proposal
 from replicated_exchange.oms.state.exchange_state import ExchangeState
-from replicated_exchange.oms.submissions import LENGTHS
 
-Declared: TypeAlias = Mapping[int, OperatorCommand]
+Declared: TypeAlias = Mapping[int, OperatorCommand[Any]]
 
 MOST_APPROVALS: Final = 2
-
-
-def check_length(command: Command) -> None:
-    """Raise ValueError for a command that no client can submit."""
-    if len(command) not in LENGTHS.get(command[0], (len(GrantRole._fields),)):
-        raise ValueError(f"too many or not enough values to unpack in {command!r}")
 
 
 def with_approval(table: Declared, state: ExchangeState, command: Command) -> list[Event]:
     """Carry an operator command out, or keep it as a proposal."""
     declared = table[command[0]]
     if not state.rules.lists_what_passes_alone:
-        return rules_4.with_approval(declared.handler, state, command)
+        return rules_4.with_approval(declared, state, command)
     waiting = state.proposals.waiting
     for number in [each for each in waiting if waiting[each].is_of_rules_4]:
         if (proposal := state.proposals.find(number, state.last_time_ns)) is not None:
@@ -55,7 +61,7 @@ def with_approval(table: Declared, state: ExchangeState, command: Command) -> li
 
 
 def _propose(state: ExchangeState, change: Change) -> list[Event]:
-    persons.check_own_name(state, change.command)
+    persons.check_own_name(state, change.record)
     proposal = change.proposal(persons.author(state))
     number = 0
     if change.is_idempotent:
@@ -66,18 +72,18 @@ def _propose(state: ExchangeState, change: Change) -> list[Event]:
             f"{PROPOSALS_MAX:,} changes wait for a second operator, the most that are allowed: "
             "approve or reject some of `exchange compliance approvals list` first"
         )
-    return [(int(EventKind.CHANGE_PROPOSED), "", number, state.operator)]
+    return [ChangeProposed(EventKind.CHANGE_PROPOSED, "", number, state.operator)]
 
 
 def _carry_out(state: ExchangeState, change: Change, author: Proposal) -> list[Event]:
     """Apply a command, and drop the proposals that would undo or repeat it."""
-    revoked = persons.proposals_revoked_by(state, change.command)
-    events = change.declared.handler(state, whole := change.whole())
-    persons.note_holder(state, change.command, author)
-    if change.command[0] == CommandKind.APPROVE_CHANGE:
+    revoked = persons.proposals_revoked_by(state, change.record)
+    events = change.carry_out()
+    persons.note_holder(state, change.record, author)
+    if isinstance(change.record, ApproveChange):
         return events
     if state.partitions.peers:
-        events += pass_on(state, whole, events, author.time_ns)
+        events += pass_on(state, change.whole, events, author.time_ns)
     return events + _drop_overtaken(state, change, revoked)
 
 
@@ -89,7 +95,7 @@ def without_approval(
     if not state.proposals.waiting:
         return carry_out()
     change = Change(table[command[0]], state, command)
-    revoked = persons.proposals_revoked_by(state, command)
+    revoked = persons.proposals_revoked_by(state, change.record)
     return carry_out() + _drop_overtaken(state, change, revoked)
 
 
@@ -101,7 +107,7 @@ def with_overtaking(
     it are dropped."""
     events = handler(state, command)
     has_acted = events and events[0][0] == EventKind.OPERATOR_ACTED
-    done = OperatorActed(*events[0]).command if has_acted else ()
+    done = wire.read(OperatorActed, events[0]).command if has_acted else ()
     if state.partitions.peers:
         events += pass_on(state, done, events) if done else share_members(state, events)
     if state.proposals.waiting and done:
@@ -120,19 +126,20 @@ def _drop_overtaken(
     return events
 
 
-def approve_change(table: Declared, state: ExchangeState, command: Command) -> list[Event]:
+def approve_change(table: Declared, state: ExchangeState, command: ApproveChange) -> list[Event]:
     """Carry a proposal out or drop it. Its author may withdraw it, but not approve it."""
     if not state.rules.lists_what_passes_alone:
         return rules_4.approve_change(state, command, table)
-    _, number, is_approved = command
+    number = command.number
     proposal = state.proposals.find(number, state.last_time_ns)
     if proposal is None:
         raise RefusedError(
             f"no change {number} waits: exchange compliance approvals list shows those that do"
         )
-    if not is_approved:
+    if not command.is_approved:
         is_own = proposal.operator == state.operator
-        if not is_own and persons.dismissed_by(state, proposal.command) == state.operator:
+        dismissed = persons.dismissed_by(state, wire.read_command(proposal.command))
+        if not is_own and dismissed == state.operator:
             raise RefusedError(
                 f"change {number} revokes {state.operator}: another operator must reject it"
             )
@@ -156,28 +163,28 @@ def approve_change(table: Declared, state: ExchangeState, command: Command) -> l
 
 
 def _ended(number: int, proposal: Proposal, ending: ChangeEnding) -> Event:
-    return (int(EventKind.CHANGE_ENDED), "", number, proposal.operator, int(ending))
+    return ChangeEnded(
+        EventKind.CHANGE_ENDED, "", number, proposed_by=proposal.operator, ending=int(ending)
+    )
 
 
-def _set_approvals(state: ExchangeState, command: Command) -> list[Event]:
+def _set_approvals(state: ExchangeState, command: SetApprovals) -> list[Event]:
     _check_approvals(state, command)
-    _, approvals = command
-    state.proposals.approvals = approvals
-    return [(int(EventKind.APPROVALS_SET), "", approvals)]
+    state.proposals.approvals = command.approvals
+    return [ApprovalsSet(EventKind.APPROVALS_SET, "", command.approvals)]
 
 
-def _check_approvals(state: ExchangeState, command: Command) -> None:
-    _, approvals = command
-    if not 1 <= approvals <= MOST_APPROVALS:
-        raise RefusedError(f"{approvals} is not 1 or {MOST_APPROVALS}")
+def _check_approvals(state: ExchangeState, command: SetApprovals) -> None:
+    if not 1 <= command.approvals <= MOST_APPROVALS:
+        raise RefusedError(f"{command.approvals} is not 1 or {MOST_APPROVALS}")
 
 
 COMMANDS: Final = (
     OperatorCommand(
         kind=CommandKind.SET_APPROVALS,
         handler=_set_approvals,
-        text=lambda approvals: f"approvals require {approvals}",
-        alone=lambda state, command: bool(command[1] >= state.proposals.approvals),
+        text=lambda command: f"approvals require {command.approvals}",
+        alone=lambda state, command: command.approvals >= state.proposals.approvals,
         audience=Audience.ALL_ROLES,
         check=_check_approvals,
         is_idempotent=True,

@@ -9,11 +9,11 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from enum import StrEnum
-from typing import Any, Final
+from typing import Final
 
 from replicated_exchange.oms.audience import Audience
 from replicated_exchange.oms.commands import Command, CommandKind, NoteSurveillance, WorkCase
-from replicated_exchange.oms.events import Event, EventKind
+from replicated_exchange.oms.events import CaseWorked, Event, EventKind
 from replicated_exchange.oms.events.users import UserRole
 from replicated_exchange.oms.handlers.accounts import refuse_if
 from replicated_exchange.oms.local_time import time_text
@@ -94,20 +94,22 @@ def problem_of(step: str, alert: str, value: str, text: str) -> str:
     return surveillance.problem_of_line(text) if text or step in _NEED_TEXT else ""
 
 
-def selection_text(selected: Mapping[str, Any], reason: str) -> str:
+def selection_text(selected: Mapping[str, int | str | None], reason: str) -> str:
     """The text of the export of a list: its filters, and the officer's reason."""
     filters = ", ".join(
-        f"{name[:-3]} {time_text(value)}" if name.endswith("_ns") else f"{name} {value}"
+        f"{name[:-3]} {time_text(value)}"
+        if isinstance(value, int) and name.endswith("_ns")
+        else f"{name} {value}"
         for name, value in selected.items()
         if value
     )
     return "; ".join(filter(None, (filters or "all alerts", reason)))
 
 
-def _check(state: ExchangeState, command: Command) -> None:
-    _, step, alert, value, text = command
-    refuse_if(problem_of(step, alert, value, text))
-    if step == CaseStep.ASSIGN and value and not _may_own(state, value):
+def _check(state: ExchangeState, command: WorkCase) -> None:
+    value = command.value
+    refuse_if(problem_of(command.step, command.alert, value, command.text))
+    if command.step == CaseStep.ASSIGN and value and not _may_own(state, value):
         refuse_if(
             f"{value[:64]} is not a compliance officer: `exchange users list` shows the users and "
             "their roles"
@@ -121,19 +123,32 @@ def _may_own(state: ExchangeState, name: str) -> bool:
     return is_officer or role == OPERATOR_ROLE or name == state.operator
 
 
-def _work(state: ExchangeState, command: Command) -> list[Event]:
-    return [(int(EventKind.CASE_WORKED), "", *command[1:], state.operator)]
+def _work(state: ExchangeState, command: WorkCase) -> list[Event]:
+    return [
+        CaseWorked(
+            EventKind.CASE_WORKED,
+            "",
+            command.step,
+            command.alert,
+            command.value,
+            command.text,
+            state.operator,
+        )
+    ]
 
 
-def _text(step: str, alert: str, value: str, text: str) -> str:
-    """`text` is the reason of the command."""
+def _text(command: WorkCase) -> str:
+    """It leaves out `command.text`, which is also the reason of the command."""
+    value = command.value
     options: dict[str, str] = {
         CaseStep.ASSIGN: value or "--remove",
         CaseStep.CLOSE: value and f"--outcome {value}",
         CaseStep.EXPORT: f"--format {value}",
         CaseStep.NOTIFY: value,
     }
-    return " ".join(filter(None, ("alerts", step, alert, options.get(step))))
+    return " ".join(
+        filter(None, ("alerts", command.step, command.alert, options.get(command.step)))
+    )
 
 
 COMMANDS: Final = (

@@ -6,8 +6,10 @@ from collections import Counter
 from collections.abc import Iterable, Iterator
 from typing import Any
 
+from replicated_exchange.oms import wire
 from replicated_exchange.oms.accounts.limits import stored
 from replicated_exchange.oms.commands import Command
+from replicated_exchange.oms.events import Event
 from replicated_exchange.oms.handlers.accounts import RefusedError
 from replicated_exchange.oms.operators.declaration import EFFECT, UNPRINTABLE, OperatorCommand
 from replicated_exchange.oms.operators.settings import Setting, with_values
@@ -18,23 +20,30 @@ from replicated_exchange.oms.state.exchange_state import ExchangeState
 class Change:
     """One command and the values that it finds. It is valid until the state changes."""
 
-    def __init__(self, declared: OperatorCommand, state: ExchangeState, command: Command) -> None:
+    def __init__(
+        self, declared: OperatorCommand[Any], state: ExchangeState, command: Command
+    ) -> None:
         """Raises RefusedError if the command sets a value of something unknown."""
-        self.declared, self._state = declared, state
+        self.declared = declared
+        self._state = state
         self.command: Command = tuple(command)
-        self._settings = list(declared.settings(state, self.command)) if declared.settings else []
-        named = [each for each in self._settings if each.value_in(self.command) is not None]
-        self._changed = [each for each in named if each.value_in(self.command) != each.now]
+        """As it arrived, which is the form that a proposal keeps."""
+        self.record = wire.read_command(command)
+        self._settings = list(declared.settings(state, self.record)) if declared.settings else []
+        named = [each for each in self._settings if each.value_in(self.record) is not None]
+        self._changed = [each for each in named if each.value_in(self.record) != each.now]
         # A command that only confirms values, such as a second kill switch, also sets them.
         self._set = self._changed or named
         self._keys = frozenset(each.key for each in self._set)
         repeats = declared.is_idempotent
-        is_once = repeats if isinstance(repeats, bool) else repeats(self.command)
+        is_once = repeats if isinstance(repeats, bool) else repeats(self.record)
         self.is_idempotent = is_once or declared.settings is not None
+        self.whole = self._with_present_values()
+        """The command with the present value in place of each None."""
+        self._whole_record = wire.read_command(self.whole)
 
-    def whole(self) -> Command:
-        """Return the command with the present value in place of each None."""
-        staying = [each for each in self._settings if each.value_in(self.command) is None]
+    def _with_present_values(self) -> Command:
+        staying = [each for each in self._settings if each.value_in(self.record) is None]
         if not staying:
             return self.command
         return with_values(self.command, ((each, each.now) for each in staying))
@@ -42,13 +51,16 @@ class Change:
     def check(self) -> None:
         """Raise RefusedError if the declaration finds the command wrong."""
         if self.declared.check is not None:
-            self.declared.check(self._state, self.whole())
+            self.declared.check(self._state, self._whole_record)
+
+    def carry_out(self) -> list[Event]:
+        return self.declared.handler(self._state, self._whole_record)
 
     def passes_alone(self) -> bool:
         """Whether one operator may give the command where two are required."""
         makes_trades = self.declared.makes_trades
         return self._lowers_risk() and not (
-            makes_trades is not None and makes_trades(self._state, self.whole())
+            makes_trades is not None and makes_trades(self._state, self._whole_record)
         )
 
     def _lowers_risk(self) -> bool:
@@ -56,9 +68,9 @@ class Change:
         if isinstance(alone, bool):
             return alone
         if isinstance(alone, type):
-            values = ((each, each.value_in(self.command)) for each in self._changed)
+            values = ((each, each.value_in(self.record)) for each in self._changed)
             return all(each.field.is_safer(each.now, value) for each, value in values)
-        return alone(self._state, self.whole())
+        return alone(self._state, self._whole_record)
 
     def proposal(self, author: Proposal) -> Proposal:
         """Return the proposal, with None for each value that the command leaves as it is. Raises
@@ -68,11 +80,11 @@ class Change:
                 raise RefusedError(f"{subject} is named {count} times: name it once")
         staying = [(each, None) for each in self._settings if each.key not in self._keys]
         keeps_closed = self.declared.keeps_closed
-        effects = self.declared.effects and self.declared.effects(self._state, self.whole())
+        effects = self.declared.effects and self.declared.effects(self._state, self._whole_record)
         return author._replace(
             command=with_values(self.command, staying),
             before=tuple((*each.key, _plain(each.now)) for each in self._set),
-            symbols=tuple(keeps_closed(self.command)) if keeps_closed else (),
+            symbols=tuple(keeps_closed(self.record)) if keeps_closed else (),
             effects=tuple(effects or ()),
         )
 
@@ -93,11 +105,18 @@ class Change:
             return True
         if self.is_idempotent and proposal.command == self.command:
             return True
-        overtakes = self.declared.overtakes
-        return overtakes is not None and overtakes(self.command, proposal.command)
+        subject, overtakes = self.declared.subject, self.declared.overtakes
+        waiting = wire.read_command(proposal.command)
+        if (
+            subject
+            and waiting.kind == self.record.kind
+            and subject(waiting) == subject(self.record)
+        ):
+            return True
+        return overtakes is not None and overtakes(self.record, waiting)
 
 
-def adopted(declared: OperatorCommand, state: ExchangeState, proposal: Proposal) -> Proposal:
+def adopted(declared: OperatorCommand[Any], state: ExchangeState, proposal: Proposal) -> Proposal:
     """Convert a proposal of rules 4, which holds whole rows, to one that holds only what differs
     from the present state."""
     author = proposal._replace(persons=(proposal.operator,))
@@ -108,20 +127,26 @@ def adopted(declared: OperatorCommand, state: ExchangeState, proposal: Proposal)
 
 
 def detail_lines(
-    declared: OperatorCommand, state: ExchangeState, command: Command, effects: Iterable[str] = ()
+    declared: OperatorCommand[Any],
+    state: ExchangeState,
+    command: Command,
+    effects: Iterable[str] = (),
 ) -> Iterator[str]:
     """Yield one line for each value that a command would change, for each row of its tables, and
     for its effects. `effects` are those of its proposal."""
     try:
+        record = wire.read_command(command)
         if declared.settings is not None:
-            for each in declared.settings(state, command):
-                if (value := each.value_in(command)) not in (None, each.now):
+            for each in declared.settings(state, record):
+                if (value := each.value_in(record)) not in (None, each.now):
                     yield _setting_text(each, value)
         if declared.rows is not None:
-            yield from declared.rows(state, command)
+            yield from declared.rows(state, record)
+        if declared.warnings is not None:
+            yield from declared.warnings(state, command)
         if declared.effects is not None:
             earlier = (line.replace(EFFECT, f"{EFFECT}when proposed, ", 1) for line in effects)
-            now = declared.effects(state, command)
+            now = declared.effects(state, record)
             yield from earlier if now is None else now
     except RefusedError as problem:
         yield f"this cannot be carried out: {problem}"

@@ -2,28 +2,47 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
-from functools import partial
+from collections.abc import Iterable, Iterator, Sequence
 from typing import Any, Final
 
 from replicated_exchange.oms.audience import Audience
-from replicated_exchange.oms.commands import Command, CommandKind, NoteClearing, SetClearingRules
+from replicated_exchange.oms.commands import (
+    AnnounceDividend,
+    BuyIn,
+    CollectPenalties,
+    CommandKind,
+    LendShares,
+    NoteClearing,
+    SellOut,
+    SetClearingMember,
+    SetClearingRules,
+    Settle,
+)
 from replicated_exchange.oms.handlers import arrears
 from replicated_exchange.oms.handlers import clearing as handlers
-from replicated_exchange.oms.operators.declaration import WARNING, ByValues, OperatorCommand, Sender
+from replicated_exchange.oms.operators.declaration import (
+    WARNING,
+    ByValues,
+    OperatorCommand,
+    Sender,
+    is_same_kind,
+)
 from replicated_exchange.oms.operators.payout_survey import after_survey, survey_sell_out
 from replicated_exchange.oms.operators.settings import (
     Field,
     Setting,
     lower_is_safer,
     options_text,
-    settings_at,
+    row_count,
+    rows_of,
+    settings_of,
 )
 from replicated_exchange.oms.price import format_exactly, money_text
 from replicated_exchange.oms.settlement_dates import WEEKDAYS, date_text, is_date
 from replicated_exchange.oms.state.exchange_state import ExchangeState
 from replicated_exchange.oms.trading.dates import current_date
 from replicated_exchange.oms.trading.dividends import doubts_about_dates
+from replicated_exchange.oms.wire import Record
 
 ACCEPTS_GAP: Final = '{"version": 1, "type": "accept_gap", '
 """The start of the note with which operators accept that the ledger lacks events."""
@@ -40,7 +59,17 @@ _OF_A_MEMBER: Final = (
     Field("market_maker", lower_is_safer, _yes_or_no),
     Field("allocates", lower_is_safer, _yes_or_no),
 )
-_SWITCHES: Final = tuple(Field(name, shown=_yes_or_no) for name in SetClearingRules._fields[-3:])
+_SWITCHES: Final = tuple(
+    Field(name, shown=_yes_or_no) for name in ("settled_cash", "automatic", "restrict_fails")
+)
+
+
+def _switches_text(rules: SetClearingRules) -> str:
+    return options_text(_SWITCHES, (rules.settled_cash, rules.automatic, rules.restrict_fails))
+
+
+def _settle_text(command: Settle) -> str:
+    return f"clearing settle {date_text(command.date)}" if command.date else "clearing settle"
 
 
 def _rule_lines(rules: SetClearingRules) -> Iterator[str]:
@@ -56,94 +85,109 @@ def _rule_lines(rules: SetClearingRules) -> Iterator[str]:
         yield "clearing calendar" + "".join(options[at : at + 8])
     for symbol, ppm in rules.penalty_rates:
         yield f"clearing penalty-rate {ppm / 100:g}{symbol and f' --symbol {symbol}'}"
-    if switches := options_text(_SWITCHES, rules[-3:]):
+    if switches := _switches_text(rules):
         yield f"clearing set{switches}"
 
 
-def _rules_text(*fields: Any) -> str:
+def _rules_text(command: SetClearingRules) -> str:
     """The record of an action has the lengths of the tables. Its events then have the rows."""
-    rules = SetClearingRules(CommandKind.SET_CLEARING_RULES, *fields)
-    tables = dict(zip(("cycles", "holidays", "ordinary days"), fields, strict=False))
-    tables |= {"weekend days": rules.weekend or (), "penalty rates": rules.penalty_rates}
-    if not any(isinstance(rows, int) for rows in tables.values()):
-        lines = list(_rule_lines(rules))
+    tables: dict[str, Sequence[object]] = {
+        "cycles": command.cycles,
+        "holidays": command.holidays,
+        "ordinary days": command.no_holidays,
+        "weekend days": command.weekend or (),
+        "penalty rates": command.penalty_rates,
+    }
+    if all(rows_of(table) is not None for table in tables.values()):
+        lines = list(_rule_lines(command))
         if len(lines) == 1:
             return lines[0]
-    counts = {what: rows if isinstance(rows, int) else len(rows) for what, rows in tables.items()}
+    counts = {what: row_count(table) for what, table in tables.items()}
     listed = ", ".join(f"{what}: {count:,}" for what, count in counts.items() if count)
-    return f"clearing set{options_text(_SWITCHES, rules[-3:])}{listed and f' ({listed})'}"
+    return f"clearing set{_switches_text(command)}{listed and f' ({listed})'}"
 
 
 def _rule_keys(rules: SetClearingRules) -> set[tuple[Any, ...]]:
-    keys: set[tuple[Any, ...]] = {("cycle", *row[:2]) for row in rules.cycles}
+    keys: set[tuple[Any, ...]] = {("cycle", symbol, date) for symbol, date, _ in rules.cycles}
     keys |= {("date", date) for date in (*rules.holidays, *rules.no_holidays)}
     keys |= {("rate", symbol) for symbol, _ in rules.penalty_rates}
-    named = "weekend", *SetClearingRules._fields[-3:]
+    named = "weekend", *(switch.name for switch in _SWITCHES)
     return keys | {(name,) for name in named if getattr(rules, name) is not None}
 
 
-def _overtakes_rules(done: Command, waiting: Command) -> bool:
+def _overtakes_rules(done: SetClearingRules, waiting: Record) -> bool:
     """Whether both commands set the same rule."""
-    return waiting[0] == done[0] and not _rule_keys(SetClearingRules(*done)).isdisjoint(
-        _rule_keys(SetClearingRules(*waiting))
-    )
+    return isinstance(waiting, SetClearingRules) and bool(_rule_keys(done) & _rule_keys(waiting))
 
 
-def _only_tightens(state: ExchangeState, command: Command) -> bool:
+def _only_tightens(state: ExchangeState, command: SetClearingRules) -> bool:
     """Whether the command does nothing but turn on settled cash or the restriction."""
-    rules = SetClearingRules(*command)
-    is_safe = rules.settled_cash is not False and rules.restrict_fails is not False
-    return is_safe and _rule_keys(rules) <= {("settled_cash",), ("restrict_fails",)}
+    is_safe = command.settled_cash is not False and command.restrict_fails is not False
+    return is_safe and _rule_keys(command) <= {("settled_cash",), ("restrict_fails",)}
 
 
-def _member_settings(state: ExchangeState, command: Command) -> Iterator[Setting]:
-    name = command[1]
-    return settings_at((2,), f"account {name}", _OF_A_MEMBER, handlers.member_of(state, name))
+def _member_settings(state: ExchangeState, command: SetClearingMember) -> Iterator[Setting]:
+    now = handlers.member_of(state, command.account)
+    names = "credit", "is_market_maker", "allocates"
+    return settings_of(names, f"account {command.account}", _OF_A_MEMBER, now)
+
+
+def _member_text(command: SetClearingMember) -> str:
+    values = command.credit, command.is_market_maker, command.allocates
+    return f"clearing member {command.account}{options_text(_OF_A_MEMBER, values)}"
 
 
 def _reference_text(reference: str) -> str:
     return f" --reference {reference!r}" if reference else ""
 
 
-def _dividend_text(symbol: str, record_date: int, payment_date: int) -> str:
+def _dividend_text(command: AnnounceDividend) -> str:
+    record_date = command.record_date
+    payment_date = command.payment_date
     dates = f"--record-date {date_text(record_date)} --payment-date {date_text(payment_date)}"
-    return f"clearing announce {symbol} {dates}"
+    return f"clearing announce {command.symbol} {dates}"
 
 
-def _date_warnings(state: ExchangeState, command: Command) -> Iterator[str]:
-    if state.rules.keeps_dividends and all(map(is_date, command[2:])):
-        yield from (
-            WARNING + each for each in doubts_about_dates(current_date(state), *command[2:])
-        )
+def _date_warnings(state: ExchangeState, command: AnnounceDividend) -> Iterator[str]:
+    dates = command.record_date, command.payment_date
+    if state.rules.keeps_dividends and all(map(is_date, dates)):
+        yield from (WARNING + each for each in doubts_about_dates(current_date(state), *dates))
 
 
-def _loan_text(lender: str, borrower: str, symbol: str, quantity: int, reference: str) -> str:
-    return f"clearing lend {lender} {borrower} {symbol} {quantity}{_reference_text(reference)}"
+def _loan_text(command: LendShares) -> str:
+    loan = f"{command.lender} {command.borrower} {command.symbol} {command.quantity}"
+    return f"clearing lend {loan}{_reference_text(command.reference)}"
 
 
-def _close_out_text(
-    verb: str, account: str, symbol: str, quantity: int, price: int, reference: str
-) -> str:
-    traded = f"{account} {symbol} {quantity} --price {money_text(price)}"
-    return f"clearing {verb} {traded}{_reference_text(reference)}"
+def _close_out_text(command: BuyIn | SellOut) -> str:
+    verb = "buy-in" if isinstance(command, BuyIn) else "sell-out"
+    shares = f"{command.account} {command.symbol} {command.quantity}"
+    options = f"--price {money_text(command.price)}{_reference_text(command.reference)}"
+    return f"clearing {verb} {shares} {options}"
 
 
-def _close_out_warning(state: ExchangeState, command: Command) -> Iterator[str]:
+def _close_out_warning(state: ExchangeState, command: BuyIn | SellOut) -> Iterator[str]:
     """The account may have closed out its fail itself while the proposal has waited."""
-    kind, name, symbol, quantity, *_ = command
-    account = state.ledger.accounts.get(name) if state.ledger else None
-    position = account.positions.get(symbol) if account else None
+    account = state.ledger.accounts.get(command.account) if state.ledger else None
+    position = account.positions.get(command.symbol) if account else None
     held = position.quantity if position else 0
-    after = held + (quantity if kind == CommandKind.BUY_IN else -quantity)
+    after = held + (command.quantity if isinstance(command, BuyIn) else -command.quantity)
     if state.rules.guards_payments and after * (after - held) > 0:
         side = "long" if after > 0 else "short"
-        facts = f"{name} will be {side} {abs(after):,} {symbol}"
+        facts = f"{command.account} will be {side} {abs(after):,} {command.symbol}"
         yield f"{WARNING}{facts}: see whether `exchange clearing fails` has shares under way"
 
 
-def _collect_text(rows: Any, reference: str) -> str:
-    count = rows if isinstance(rows, int) else len(rows)
-    return f"clearing collect{_reference_text(reference)} (accounts: {count:,})"
+def _collect_text(command: CollectPenalties) -> str:
+    count = row_count(command.amounts)
+    return f"clearing collect{_reference_text(command.reference)} (accounts: {count:,})"
+
+
+def _overtakes_penalties(done: CollectPenalties, waiting: Record) -> bool:
+    """Whether both commands collect from the same account."""
+    if not isinstance(waiting, CollectPenalties):
+        return False
+    return bool(dict(done.amounts).keys() & dict(waiting.amounts).keys())
 
 
 def movement_text(account: str, asset: str, amount: int) -> str:
@@ -157,50 +201,46 @@ def movement_text(account: str, asset: str, amount: int) -> str:
     return f"{account} {verb} {moved}"
 
 
-def _note_text(subject: str, _: Any, account: str, asset: str, amount: int, *__: Any) -> str:
-    if not amount:
-        return f"clearing note {subject!r}"
-    moved = movement_text(account, asset, amount)
-    return f"clearing correct {account} {asset or 'cash'}: {moved} ({subject!r})"
+def _note_text(command: NoteClearing) -> str:
+    if not command.amount:
+        return f"clearing note {command.subject!r}"
+    balance = f"{command.account} {command.asset or 'cash'}"
+    moved = movement_text(command.account, command.asset, command.amount)
+    return f"clearing correct {balance}: {moved} ({command.subject!r})"
 
 
-def _is_plain_note(state: ExchangeState, command: Command) -> bool:
+def _is_plain_note(state: ExchangeState, command: NoteClearing) -> bool:
     """The acceptance of a gap releases money. No release has given one, so it needs no rule, but
     the nodes of a release, which may run beside this one, take it for a plain note."""
-    note = NoteClearing(*command)
-    releases = note.text[0].startswith(ACCEPTS_GAP) and state.rules.version >= GAP_WAITS_SINCE
-    return not (note.amount or releases)
+    releases = command.text[0].startswith(ACCEPTS_GAP) and state.rules.version >= GAP_WAITS_SINCE
+    return not (command.amount or releases)
 
 
-def is_correction_of(waiting: Command, balances: Iterable[tuple[str, str]]) -> bool:
+def is_correction_of(waiting: Record, balances: Iterable[tuple[str, str]]) -> bool:
     """Whether a proposal closes a break in one of these pairs of account and asset; cash is "".
     A booking to that balance may have removed the difference."""
-    if waiting[0] != CommandKind.NOTE_CLEARING:
-        return False
-    note = NoteClearing(*waiting)
-    return (note.account, note.asset) in balances
+    return isinstance(waiting, NoteClearing) and (waiting.account, waiting.asset) in balances
 
 
-def corrects_shares_of(waiting: Command, *symbols: str) -> bool:
+def corrects_shares_of(waiting: Record, *symbols: str) -> bool:
     """Whether a proposal closes a break in one of these instruments."""
-    is_note = waiting[0] == CommandKind.NOTE_CLEARING
-    return is_note and NoteClearing(*waiting).asset in filter(None, symbols)
+    return isinstance(waiting, NoteClearing) and waiting.asset in filter(None, symbols)
 
 
-def _overtakes_corrections(done: Command, waiting: Command) -> bool:
+def _overtakes_corrections(done: NoteClearing, waiting: Record) -> bool:
     """The reference of a statement is the start of those of its source's corrections."""
-    note = NoteClearing(*done)
-    if note.amount:
-        return is_correction_of(waiting, [(note.account, note.asset)])
-    is_correction = waiting[0] == CommandKind.NOTE_CLEARING and bool(note.reference)
-    return is_correction and NoteClearing(*waiting).reference.startswith(note.reference)
+    if done.amount:
+        return is_correction_of(waiting, [(done.account, done.asset)])
+    if not (done.reference and isinstance(waiting, NoteClearing)):
+        return False
+    return waiting.reference.startswith(done.reference)
 
 
 COMMANDS: Final = (
     OperatorCommand(
         kind=CommandKind.SETTLE,
         handler=handlers.settle,
-        text=lambda date: f"clearing settle{f' {date_text(date)}' if date else ''}",
+        text=_settle_text,
         alone=False,
         audience=Audience.ALL_ROLES,
         senders=Sender.VERBS | Sender.PAGE | Sender.LEADER,
@@ -214,23 +254,23 @@ COMMANDS: Final = (
         alone=_only_tightens,
         audience=Audience.ALL_ROLES,
         check=handlers.check_rules,
-        rows=lambda _, command: _rule_lines(SetClearingRules(*command)),
+        rows=lambda _, command: _rule_lines(command),
         overtakes=_overtakes_rules,
         is_idempotent=True,
     ),
     OperatorCommand(
         kind=CommandKind.EXPECT_LEDGER,
         handler=handlers.expect_ledger,
-        text=lambda runs: f"clearing set --ledger {_yes_or_no(runs)}",
-        alone=lambda _, command: bool(command[1]),
+        text=lambda command: f"clearing set --ledger {_yes_or_no(command.runs)}",
+        alone=lambda _, command: bool(command.runs),
         audience=Audience.ALL_ROLES,
-        overtakes=lambda command, waiting: waiting[0] == command[0],
+        overtakes=is_same_kind,
         is_idempotent=True,
     ),
     OperatorCommand(
         kind=CommandKind.SET_CLEARING_MEMBER,
         handler=handlers.set_member,
-        text=lambda name, *values: f"clearing member {name}{options_text(_OF_A_MEMBER, values)}",
+        text=_member_text,
         alone=ByValues,
         audience=Audience.ALL_ROLES,
         check=handlers.check_member,
@@ -244,7 +284,7 @@ COMMANDS: Final = (
         audience=Audience.ALL_ROLES,
         check=handlers.check_dividend,
         rows=_date_warnings,
-        overtakes=lambda command, waiting: tuple(waiting[:2]) == tuple(command[:2]),
+        subject=lambda command: command.symbol,
         is_idempotent=True,
     ),
     OperatorCommand(
@@ -259,7 +299,7 @@ COMMANDS: Final = (
     OperatorCommand(
         kind=CommandKind.BUY_IN,
         handler=handlers.buy_in,
-        text=partial(_close_out_text, "buy-in"),
+        text=_close_out_text,
         alone=False,
         audience=Audience.ALL_ROLES,
         senders=Sender.VERBS | Sender.PAGE,
@@ -270,7 +310,7 @@ COMMANDS: Final = (
     OperatorCommand(
         kind=CommandKind.SELL_OUT,
         handler=arrears.sell_out,
-        text=partial(_close_out_text, "sell-out"),
+        text=_close_out_text,
         alone=False,
         audience=Audience.ALL_ROLES,
         senders=Sender.VERBS | Sender.PAGE,
@@ -286,10 +326,8 @@ COMMANDS: Final = (
         alone=False,
         audience=Audience.ALL_ROLES,
         check=handlers.check_penalties,
-        rows=lambda _, command: (movement_text(name, "", n) for name, n in command[1]),
-        overtakes=lambda command, waiting: (
-            waiting[0] == command[0] and bool(dict(command[1]).keys() & dict(waiting[1]).keys())
-        ),
+        rows=lambda _, command: (movement_text(name, "", n) for name, n in command.amounts),
+        overtakes=_overtakes_penalties,
         is_idempotent=True,
     ),
     OperatorCommand(

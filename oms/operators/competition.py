@@ -9,12 +9,16 @@ from replicated_exchange.oms.accounts.limits import AccountType, Scope, Status
 from replicated_exchange.oms.accounts.statuses import Party
 from replicated_exchange.oms.audience import Audience
 from replicated_exchange.oms.commands import (
-    AddReferenceData,
     AddTeams,
-    AddUser,
     ChangeRound,
     Command,
     CommandKind,
+    FullAddReferenceData,
+    FullAddUser,
+    FullChangeRound,
+    RemoveTeam,
+    RevokeUser,
+    SetRoundTimer,
 )
 from replicated_exchange.oms.events import Event
 from replicated_exchange.oms.events.users import UserRole
@@ -24,6 +28,7 @@ from replicated_exchange.oms.handlers.users import add_user, revoke_user
 from replicated_exchange.oms.operators.accounts import ledger_of, type_text
 from replicated_exchange.oms.operators.declaration import OperatorCommand
 from replicated_exchange.oms.operators.reference_data import check_additions
+from replicated_exchange.oms.operators.settings import row_count
 from replicated_exchange.oms.price import format_exactly
 from replicated_exchange.oms.state.competition import TEAMS_MAX, Team
 from replicated_exchange.oms.state.exchange_state import ExchangeState
@@ -80,38 +85,44 @@ def _check_start(state: ExchangeState, cash: int, shares: Sequence[tuple[str, in
             raise RefusedError(f"the starting shares of {symbol} are none, or worth above {most}")
 
 
-def _accounts_of(asked: AddTeams) -> Command:
+def _accounts_of(asked: AddTeams) -> FullAddReferenceData:
     accounts = tuple((account, firm, *_ORDER_LIMITS) for _, account, firm, _ in asked.teams)
     funds = tuple((account, asked.account_type, asked.cash) for account, *_ in accounts)
-    return (*AddReferenceData(CommandKind.ADD_REFERENCE_DATA, (), accounts, ()), funds)
+    return FullAddReferenceData(
+        CommandKind.ADD_REFERENCE_DATA, instruments=(), accounts=accounts, sessions=(), funds=funds
+    )
 
 
-def _users_of(asked: AddTeams) -> Iterator[AddUser]:
+def _users_of(asked: AddTeams) -> Iterator[FullAddUser]:
     credentials = zip(asked.passwords, asked.key_ids, asked.digests, strict=True)
     for (_, account, _, user), own in zip(asked.teams, credentials, strict=True):
-        yield AddUser(CommandKind.ADD_USER, user, account, int(UserRole.TRADER), own)
+        yield FullAddUser(CommandKind.ADD_USER, user, account, int(UserRole.TRADER), own)
 
 
-def _check_teams(state: ExchangeState, command: Command) -> None:
+def _check_teams(state: ExchangeState, command: AddTeams) -> None:
     """Refuse all that the handlers of accounts and users would, so no team is added in part."""
-    asked, competition = AddTeams(*command), state.competition
+    competition = state.competition
     ledger_of(state)
-    count = len(asked.teams)
-    if not 1 <= count <= TEAMS_TOGETHER or any(len(each) != count for each in asked[-3:]):
+    count = len(command.teams)
+    credentials = command.passwords, command.key_ids, command.digests
+    if not 1 <= count <= TEAMS_TOGETHER or any(len(each) != count for each in credentials):
         raise RefusedError(f"a command adds 1 to {TEAMS_TOGETHER} teams, each with its credentials")
     users_max = state.rules.users_max
     if len(competition.teams) + count > TEAMS_MAX or len(state.users) + count > users_max:
         raise RefusedError(f"an exchange has at most {TEAMS_MAX:,} teams and {users_max:,} users")
-    if asked.account_type not in (AccountType.CASH, AccountType.MARGIN):
+    if command.account_type not in (AccountType.CASH, AccountType.MARGIN):
         raise RefusedError("a team has a cash account or a margin account")
-    _check_start(state, asked.cash, asked.shares)
-    if competition.round and (asked.cash, asked.shares) != (competition.cash, competition.shares):
+    _check_start(state, command.cash, command.shares)
+    if competition.round and (command.cash, command.shares) != (
+        competition.cash,
+        competition.shares,
+    ):
         raise RefusedError(
             f"the other teams start with {start_text(competition.cash, competition.shares)}: "
             "`exchange competition reset` changes that for all"
         )
     names = {team.name.casefold() for team in competition.teams.values()}
-    for name, account, _, _ in asked.teams:
+    for name, account, _, _ in command.teams:
         if not is_team_name(name):
             raise RefusedError(f"a team's name has 1 to {LONGEST_TEAM_NAME} printable characters")
         if name.casefold() in names:
@@ -119,15 +130,17 @@ def _check_teams(state: ExchangeState, command: Command) -> None:
         if account in state.accounts or web_session(account) in state.sessions:
             raise RefusedError(f"there is an account {account} already, and a team needs a new one")
         names.add(name.casefold())
-    check_additions(state, _accounts_of(asked))
-    _check_users(state, asked)
+    check_additions(state, _accounts_of(command))
+    _check_users(state, command)
 
 
 def _check_users(state: ExchangeState, asked: AddTeams) -> None:
-    if len({row[3].casefold() for row in asked.teams}) < len(asked.teams):
+    if len({user.casefold() for *_, user in asked.teams}) < len(asked.teams):
         raise RefusedError("two teams have the same user")
-    for _, name, account, role, (password, key_id, digest) in _users_of(asked):
-        user = User(name, account, role, 0, password, ((key_id, digest),))
+    for new in _users_of(asked):
+        name = new.name
+        password, key_id, digest = new.credentials
+        user = User(name, new.account, new.role, 0, password, ((key_id, digest),))
         if problem := user_problem(user, state.rules):
             raise RefusedError(problem)
         if state.users.get(name) is not None:
@@ -138,14 +151,15 @@ def _check_users(state: ExchangeState, asked: AddTeams) -> None:
             raise RefusedError(f"key {key_id} exists already: ids of keys are unique")
 
 
-def _add_teams(state: ExchangeState, command: Command) -> list[Event]:
+def _add_teams(state: ExchangeState, command: AddTeams) -> list[Event]:
     _check_teams(state, command)
-    asked, competition, ledger = AddTeams(*command), state.competition, ledger_of(state)
+    competition = state.competition
+    ledger = ledger_of(state)
     if not competition.round:
         competition.round, competition.started_ns = 1, state.last_time_ns
-        competition.cash, competition.shares = asked.cash, asked.shares
-    events = add_reference_data(state, _accounts_of(asked))
-    for (name, account, _, user), new_user in zip(asked.teams, _users_of(asked), strict=True):
+        competition.cash, competition.shares = command.cash, command.shares
+    events = add_reference_data(state, _accounts_of(command))
+    for (name, account, _, user), new_user in zip(command.teams, _users_of(command), strict=True):
         competition.teams[account] = Team(name, user, 0)
         events += add_user(state, new_user)
         events += book_start(state, ledger, account, competition.round, STARTING_SYMBOLS_MAX)[0]
@@ -154,38 +168,34 @@ def _add_teams(state: ExchangeState, command: Command) -> list[Event]:
     return events
 
 
-def _teams_text(
-    cash: int, shares: Any, account_type: int, teams: Sequence[Any] | int, *credentials: Any
-) -> str:
-    count = teams if isinstance(teams, int) else len(teams)
+def _teams_text(command: AddTeams) -> str:
+    count = row_count(command.teams)
     rows = f"{count:,} {'row' if count == 1 else 'rows'}"
-    return (
-        f"competition teams ({rows}) --cash {format_exactly(cash)} --type {type_text(account_type)}"
-    )
+    options = f"--cash {format_exactly(command.cash)} --type {type_text(command.account_type)}"
+    return f"competition teams ({rows}) {options}"
 
 
-def _team_rows(state: ExchangeState, command: Command) -> Iterator[str]:
-    asked = AddTeams(*command)
-    yield f"each team starts with {start_text(asked.cash, asked.shares)}"
-    for name, account, firm, user in asked.teams:
+def _team_rows(state: ExchangeState, command: AddTeams) -> Iterator[str]:
+    yield f"each team starts with {start_text(command.cash, command.shares)}"
+    for name, account, firm, user in command.teams:
         yield f"team {name}: account {account} of firm {firm}, user {user}"
 
 
-def _check_removal(state: ExchangeState, command: Command) -> None:
-    if command[1] not in state.competition.teams:
+def _check_removal(state: ExchangeState, command: RemoveTeam) -> None:
+    if command.account not in state.competition.teams:
         raise RefusedError(
-            f"no team has the account {command[1]}: `exchange accounts ranking` lists the teams"
+            f"no team has the account {command.account}: `exchange accounts ranking` lists the "
+            "teams"
         )
 
 
-def _remove_team(state: ExchangeState, command: Command) -> list[Event]:
+def _remove_team(state: ExchangeState, command: RemoveTeam) -> list[Event]:
     """The account stays, because its trades must settle. Its halt outlasts the round."""
     _check_removal(state, command)
-    _, account = command
-    del state.competition.teams[account]
-    events = put_status(state, Party(int(Scope.ACCOUNT), account, ""), int(Status.HALTED))
-    for name in _user_names(state, account):
-        events += revoke_user(state, (CommandKind.REVOKE_USER, name))
+    del state.competition.teams[command.account]
+    events = put_status(state, Party(int(Scope.ACCOUNT), command.account, ""), int(Status.HALTED))
+    for name in _user_names(state, command.account):
+        events += revoke_user(state, RevokeUser(CommandKind.REVOKE_USER, name))
     return events
 
 
@@ -193,10 +203,10 @@ def _user_names(state: ExchangeState, account: str) -> list[str]:
     return [user.name for user in state.users.of(account) if user.role != UserRole.NOBODY]
 
 
-def _removal_rows(state: ExchangeState, command: Command) -> Iterator[str]:
-    if (team := state.competition.teams.get(command[1])) is not None:
+def _removal_rows(state: ExchangeState, command: RemoveTeam) -> Iterator[str]:
+    if (team := state.competition.teams.get(command.account)) is not None:
         yield f"team {team.name} leaves, and its account is halted"
-        yield from (f"user {name} is revoked" for name in _user_names(state, command[1]))
+        yield from (f"user {name} is revoked" for name in _user_names(state, command.account))
 
 
 def _check_number(state: ExchangeState, number: int, duration_s: int = 0) -> None:
@@ -208,9 +218,9 @@ def _check_number(state: ExchangeState, number: int, duration_s: int = 0) -> Non
         raise RefusedError(f"a timer runs for at most {duration_text(LONGEST_ROUND_S)}")
 
 
-def _check_timer(state: ExchangeState, command: Command) -> None:
-    _, number, duration_s = command
-    _check_number(state, number, duration_s)
+def _check_timer(state: ExchangeState, command: SetRoundTimer) -> None:
+    number = command.round
+    _check_number(state, number, command.duration_s)
     if state.competition.has_ended:
         raise RefusedError(
             f"round {number} is over: `exchange competition reset --duration 30m` starts the next "
@@ -218,14 +228,15 @@ def _check_timer(state: ExchangeState, command: Command) -> None:
         )
 
 
-def _set_timer(state: ExchangeState, command: Command) -> list[Event]:
+def _set_timer(state: ExchangeState, command: SetRoundTimer) -> list[Event]:
     _check_timer(state, command)
-    state.competition.set_timer(state.last_time_ns, command[2])
+    state.competition.set_timer(state.last_time_ns, command.duration_s)
     return []
 
 
-def _timer_text(number: int, duration_s: int) -> str:
-    return f"competition timer {duration_text(duration_s) or '--cancel'} --round {number}"
+def _timer_text(command: SetRoundTimer) -> str:
+    duration_s = command.duration_s
+    return f"competition timer {duration_text(duration_s) or '--cancel'} --round {command.round}"
 
 
 def due_end(state: ExchangeState, now_ns: int) -> Command | None:
@@ -237,45 +248,45 @@ def due_end(state: ExchangeState, now_ns: int) -> Command | None:
     return ChangeRound(CommandKind.CHANGE_ROUND, competition.round, False, 0, ())
 
 
-def _ends_by_timer(state: ExchangeState, command: Command) -> bool:
+def _ends_by_timer(state: ExchangeState, command: FullChangeRound) -> bool:
     """Both operators have agreed to the timer."""
-    return not command[2] and state.competition.time_is_up(state.last_time_ns)
+    return not command.starts_next and state.competition.time_is_up(state.last_time_ns)
 
 
-def _check_round(state: ExchangeState, command: Command) -> None:
-    asked, competition = ChangeRound(*command[:5]), state.competition
-    _check_number(state, asked.round, *command[5:])
-    if asked.starts_next:
-        _check_start(state, asked.cash, asked.shares)
+def _check_round(state: ExchangeState, command: FullChangeRound) -> None:
+    competition = state.competition
+    _check_number(state, command.round, command.duration_s)
+    if command.starts_next:
+        _check_start(state, command.cash, command.shares)
     elif competition.has_ended:
         raise RefusedError(
-            f"round {asked.round} has ended already: `exchange competition reset` starts the next"
+            f"round {command.round} has ended already: `exchange competition reset` starts the next"
         )
 
 
-def _change_round(state: ExchangeState, command: Command) -> list[Event]:
+def _change_round(state: ExchangeState, command: FullChangeRound) -> list[Event]:
     _check_round(state, command)
-    asked, competition = ChangeRound(*command[:5]), state.competition
+    competition = state.competition
     if not competition.has_ended:
         competition.end_round(state.last_time_ns, standings_now(state))
-    if asked.starts_next:
-        competition.cash, competition.shares = asked.cash, asked.shares
-        competition.next_duration_s = command[5] if command[5:] else 0
-    return change_round(state, bool(asked.starts_next))
+    if command.starts_next:
+        competition.cash, competition.shares = command.cash, command.shares
+        competition.next_duration_s = command.duration_s
+    return change_round(state, bool(command.starts_next))
 
 
-def _round_text(number: int, starts_next: bool, cash: int, shares: Any, duration_s: int = 0) -> str:
-    if starts_next:
-        timer = f" --duration {duration_text(duration_s)}" if duration_s else ""
-        return f"competition reset --round {number} --cash {format_exactly(cash)}{timer}"
-    return f"competition end --round {number}"
+def _round_text(command: FullChangeRound) -> str:
+    cash = command.cash
+    if command.starts_next:
+        timer = f" --duration {duration_text(command.duration_s)}" if command.duration_s else ""
+        return f"competition reset --round {command.round} --cash {format_exactly(cash)}{timer}"
+    return f"competition end --round {command.round}"
 
 
-def _round_rows(state: ExchangeState, command: Command) -> Iterator[str]:
-    asked = ChangeRound(*command[:5])
-    if asked.starts_next:
-        start = start_text(asked.cash, asked.shares)
-        yield f"each team starts round {asked.round + 1} with {start}"
+def _round_rows(state: ExchangeState, command: FullChangeRound) -> Iterator[str]:
+    if command.starts_next:
+        start = start_text(command.cash, command.shares)
+        yield f"each team starts round {command.round + 1} with {start}"
 
 
 COMMANDS: Final = (
@@ -302,7 +313,7 @@ COMMANDS: Final = (
     OperatorCommand(
         kind=CommandKind.REMOVE_TEAM,
         handler=_remove_team,
-        text=lambda account: f"competition remove {account}",
+        text=lambda command: f"competition remove {command.account}",
         alone=False,
         audience=Audience.ALL_ROLES,
         check=_check_removal,
@@ -316,7 +327,7 @@ COMMANDS: Final = (
         alone=False,
         audience=Audience.ALL_ROLES,
         check=_check_timer,
-        overtakes=lambda command, waiting: waiting[:2] == command[:2],
+        subject=lambda command: command.round,
         is_idempotent=True,
     ),
 )

@@ -2,17 +2,35 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
-from typing import Any, Final
+from collections.abc import Iterator
+from typing import Final
 
 from replicated_exchange.matching.types import Side
+from replicated_exchange.oms import wire
 from replicated_exchange.oms.accounts.corporate_action_entitlements import (
     CASH_DECIMALS,
     ActionKind,
     ratio_text,
 )
 from replicated_exchange.oms.audience import Audience
-from replicated_exchange.oms.commands import Command, CommandKind, ExecutedSide
+from replicated_exchange.oms.commands import (
+    AdjustPositions,
+    ApplyCorporateAction,
+    BookAgain,
+    BustTrade,
+    BustTrades,
+    BuyIn,
+    CommandKind,
+    ConvertShares,
+    ExecutedSide,
+    ExerciseRights,
+    FullBustTrades,
+    LendShares,
+    LocateShares,
+    SellOut,
+    SplitShares,
+    TransferAssets,
+)
 from replicated_exchange.oms.events import OrderExecuted
 from replicated_exchange.oms.handlers import busts, corporate_action_rights, corporate_actions
 from replicated_exchange.oms.handlers.accounts import RefusedError
@@ -21,6 +39,7 @@ from replicated_exchange.oms.operators.declaration import UNITS_OF_A_LOOK, Opera
 from replicated_exchange.oms.operators.indices import counts_shares_of
 from replicated_exchange.oms.operators.lost_payments import LostPayment
 from replicated_exchange.oms.operators.payout_survey import after_survey, survey_payouts
+from replicated_exchange.oms.operators.settings import row_count
 from replicated_exchange.oms.price import decimal_text, money_text
 from replicated_exchange.oms.state.exchange_state import ExchangeState
 from replicated_exchange.oms.trading.corporate_action_checks import (
@@ -30,39 +49,57 @@ from replicated_exchange.oms.trading.corporate_action_checks import (
     problem_of_terms,
 )
 from replicated_exchange.oms.trading.corporate_action_survey import count_holders
+from replicated_exchange.oms.wire import Record
 
 
-def _action_text(
-    symbol: str, action: int, into: str, new: int, old: int, cash: int, force: bool
-) -> str:
-    ratio, amount = ratio_text(new, old), decimal_text(cash, CASH_DECIMALS)
-    paid = f" --cash {amount}" if cash else ""
+def _action_text(command: ApplyCorporateAction) -> str:
+    symbol = command.symbol
+    action = command.action
+    force = command.force
+    ratio, amount = (
+        ratio_text(command.new_shares, command.old_shares),
+        decimal_text(command.cash, CASH_DECIMALS),
+    )
+    paid = f" --cash {amount}" if command.cash else ""
     texts: dict[int, str] = {
         ActionKind.SPLIT: f"market split {symbol} {ratio}",
         ActionKind.DIVIDEND: f"instruments dividend {symbol} {amount}",
-        ActionKind.SPIN_OFF: f"instruments convert {symbol} {into} {ratio}{paid} --keep",
-        ActionKind.MERGER: f"instruments convert {symbol} {into} {ratio}{paid}",
+        ActionKind.SPIN_OFF: f"instruments convert {symbol} {command.into} {ratio}{paid} --keep",
+        ActionKind.MERGER: f"instruments convert {symbol} {command.into} {ratio}{paid}",
         ActionKind.EXPIRY: f"instruments expire {symbol}{paid}",
-        ActionKind.RIGHTS: f"instruments rights {symbol} {into} {ratio} --price {amount}",
+        ActionKind.RIGHTS: f"instruments rights {symbol} {command.into} {ratio} --price {amount}",
     }
     return texts.get(action, f"corporate action {action} of {symbol}") + " --force" * bool(force)
 
 
-def _conversion_text(symbol: str, into: str, new: int, old: int, cash: int, keeps: bool) -> str:
+def _conversion_text(command: ConvertShares) -> str:
+    symbol = command.symbol
+    into = command.into
+    new = command.new_shares
+    old = command.old_shares
+    keeps = command.keeps
     if not new and keeps:
-        return f"instruments dividend {symbol} {money_text(cash)}"
-    paid = f" --cash {money_text(cash)}" if cash else ""
+        return f"instruments dividend {symbol} {money_text(command.cash)}"
+    paid = f" --cash {money_text(command.cash)}" if command.cash else ""
     if not new:
         return f"instruments expire {symbol}{paid}"
     return f"instruments convert {symbol} {into} {new} {old}{paid}{' --keep' if keeps else ''}"
 
 
-def _busts_text(sides: Sequence[Any] | int, *_: Any) -> str:
-    count = (sides if isinstance(sides, int) else len(sides)) // 2
+def _busts_text(command: BustTrades) -> str:
+    count = row_count(command.sides) // 2
     return f"bust {count} trade{'' if count == 1 else 's'}"
 
 
-def _action_rows(state: ExchangeState, command: Command) -> Iterator[str]:
+def _exercise_text(command: ExerciseRights) -> str:
+    return f"instruments exercise {command.account} {command.symbol} {command.quantity}"
+
+
+def _split_text(command: SplitShares) -> str:
+    return f"market split {command.symbol} {command.new_shares} {command.old_shares}"
+
+
+def _action_rows(state: ExchangeState, command: corporate_actions.Action) -> Iterator[str]:
     """With many accounts, the lines follow from the first of them. The check knows all."""
     terms, _ = corporate_actions.terms_in(command)
     if problem := problem_of_form(state, terms):
@@ -85,26 +122,35 @@ def _side_text(side: ExecutedSide | OrderExecuted) -> str:
     )
 
 
-def _remembered_sides(state: ExchangeState, command: Command) -> Iterator[str]:
-    for _, event in state.trades.find(command[1]):
-        yield _side_text(OrderExecuted(*event))
+def _remembered_sides(state: ExchangeState, command: BustTrade) -> Iterator[str]:
+    for _, event in state.trades.find(command.match_number):
+        yield _side_text(wire.read(OrderExecuted, event))
 
 
-def _busted_sides(state: ExchangeState, command: Command) -> Iterator[str]:
-    _, sides, prices, *_ = command
-    yield from (_side_text(ExecutedSide(*fields)) for fields in sides)
-    for symbol, _, count, *ends in prices:
+def _busted_sides(state: ExchangeState, command: FullBustTrades) -> Iterator[str]:
+    yield from (_side_text(ExecutedSide(*fields)) for fields in command.sides)
+    for symbol, _, count, *ends in command.prices:
         if count:
             first, high, low, last = map(money_text, ends)
             yield f"{symbol} without them: open {first}, high {high}, low {low}, last {last}"
 
 
-def _check_bust(state: ExchangeState, command: Command) -> None:
+def _check_bust(state: ExchangeState, command: BustTrade) -> None:
     """Spare the second operator a bust that can only fail. Where one operator suffices, the handler
-    answers with BustRefused. The program of release 0.2 names no fees."""
-    lacks_fees = command[0] == CommandKind.BUST_TRADES and any(
-        len(fields) < len(ExecutedSide._fields) for fields in command[1]
-    )
+    answers with BustRefused."""
+    if state.proposals.approvals == 1:
+        return
+    number = command.match_number
+    _check_standing(state, number)
+    if not state.trades.find(number):
+        raise RefusedError(
+            f"trade {number} is unknown: it does not exist, or the nodes no longer have it"
+        )
+
+
+def _check_busts(state: ExchangeState, command: BustTrades) -> None:
+    """As `_check_bust`. The program of release 0.2 names no fees."""
+    lacks_fees = any(len(fields) < len(ExecutedSide._fields) for fields in command.sides)
     if lacks_fees and state.ledger is not None and state.ledger.fees.balance:
         raise RefusedError(
             "this program is too old to return the fees of a trade: update it to the release of "
@@ -112,35 +158,29 @@ def _check_bust(state: ExchangeState, command: Command) -> None:
         )
     if state.proposals.approvals == 1:
         return
-    if command[0] == CommandKind.BUST_TRADE:
-        numbers = {command[1]}
-    else:
-        numbers = {ExecutedSide(*fields).match_number for fields in command[1]}
-    if len(numbers) == 1 and (number := numbers.pop()) in state.trades.busted:
-        raise RefusedError(f"trade {number} is already busted")
-    if command[0] == CommandKind.BUST_TRADE and not state.trades.find(command[1]):
-        raise RefusedError(
-            f"trade {command[1]} is unknown: it does not exist, or the nodes no longer have it"
-        )
+    numbers = {ExecutedSide(*fields).match_number for fields in command.sides}
+    if len(numbers) == 1:
+        _check_standing(state, numbers.pop())
 
 
-def _names_shares_of(waiting: Command, symbol: str) -> bool:
+def _check_standing(state: ExchangeState, match_number: int) -> None:
+    if match_number in state.trades.busted:
+        raise RefusedError(f"trade {match_number} is already busted")
+
+
+def _names_shares_of(waiting: Record, symbol: str) -> bool:
     """Whether a proposal moves or locates a number of shares of the instrument."""
     match waiting:
-        case CommandKind.ADJUST_POSITIONS, rows, *_:
-            return any(row[1] == symbol for row in rows)
-        case CommandKind.BOOK_AGAIN, rows, *_:
-            return any(LostPayment(*row).symbol == symbol for row in rows)
-        case (
-            (CommandKind.BUY_IN | CommandKind.SELL_OUT | CommandKind.LOCATE_SHARES, _, named, *_)
-            | (CommandKind.LEND_SHARES, _, _, named, *_)
-            | (CommandKind.TRANSFER_ASSETS, _, _, _, named, *_)
-        ):
-            return bool(named == symbol)
+        case AdjustPositions():
+            return any(named == symbol for _, named, *_ in waiting.positions)
+        case BookAgain():
+            return any(LostPayment(*row).symbol == symbol for row in waiting.payments)
+        case BuyIn() | SellOut() | LocateShares() | LendShares() | TransferAssets():
+            return waiting.symbol == symbol
     return False
 
 
-def _outdates_shares(done: Command, waiting: Command) -> bool:
+def _outdates_shares(done: corporate_actions.Action, waiting: Record) -> bool:
     """A split changes the shares of its instrument, and a merger those of the buyer. The
     correction of a break is outdated by each action that moves shares."""
     terms, _ = corporate_actions.terms_in(done)
@@ -164,14 +204,14 @@ COMMANDS: Final = (
         audience=Audience.ALL_ROLES,
         rows=_action_rows,
         overtakes=_outdates_shares,
-        keeps_closed=lambda command: (command[1],),
+        keeps_closed=lambda command: (command.symbol,),
     ),
     OperatorCommand(
         kind=CommandKind.EXERCISE_RIGHTS,
         handler=corporate_action_rights.exercise_rights,
         survey=survey_payouts,
         check=after_survey(corporate_action_rights.check_exercise),
-        text=lambda account, symbol, count: f"instruments exercise {account} {symbol} {count}",
+        text=_exercise_text,
         alone=False,
         audience=Audience.ALL_ROLES,
     ),
@@ -180,12 +220,12 @@ COMMANDS: Final = (
         handler=corporate_actions.apply_action,
         survey=corporate_actions.survey_holders,
         check=corporate_actions.check_action,
-        text=lambda symbol, new, old: f"market split {symbol} {new} {old}",
+        text=_split_text,
         alone=False,
         audience=Audience.ALL_ROLES,
         rows=_action_rows,
         overtakes=_outdates_shares,
-        keeps_closed=lambda command: (command[1],),
+        keeps_closed=lambda command: (command.symbol,),
     ),
     OperatorCommand(
         kind=CommandKind.CONVERT_SHARES,
@@ -197,12 +237,12 @@ COMMANDS: Final = (
         audience=Audience.ALL_ROLES,
         rows=_action_rows,
         overtakes=_outdates_shares,
-        keeps_closed=lambda command: (command[1],),
+        keeps_closed=lambda command: (command.symbol,),
     ),
     OperatorCommand(
         kind=CommandKind.BUST_TRADE,
         handler=busts.bust_trade,
-        text=lambda match_number, reason: f"bust {match_number}",
+        text=lambda command: f"bust {command.match_number}",
         alone=False,
         audience=Audience.ALL_ROLES,
         senders=Sender.VERBS | Sender.PAGE,
@@ -219,7 +259,7 @@ COMMANDS: Final = (
         audience=Audience.ALL_ROLES,
         senders=Sender.VERBS | Sender.PAGE,
         survey=busts.survey_prices,
-        check=_check_bust,
+        check=_check_busts,
         rows=_busted_sides,
         is_idempotent=True,
     ),

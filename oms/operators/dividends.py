@@ -7,7 +7,7 @@ from typing import Final
 
 from replicated_exchange.oms.accounts.corporate_action_entitlements import CASH_DECIMALS
 from replicated_exchange.oms.audience import Audience
-from replicated_exchange.oms.commands import Command, CommandKind
+from replicated_exchange.oms.commands import CommandKind, CorrectDividend
 from replicated_exchange.oms.handlers import dividends as handlers
 from replicated_exchange.oms.operators.declaration import WARNING, OperatorCommand
 from replicated_exchange.oms.price import decimal_text
@@ -19,17 +19,16 @@ def _cash_text(cash: int) -> str:
     return decimal_text(cash, CASH_DECIMALS)
 
 
-def _correction_text(
-    symbol: str, number: int, cash: int | None, record_date: int, payment_date: int, force: bool
-) -> str:
-    dates = {"record": record_date, "payment": payment_date}
+def _correction_text(command: CorrectDividend) -> str:
+    number = command.number
+    dates = {"record": command.record_date, "payment": command.payment_date}
     options = "".join(f" --{name}-date {date_text(date)}" for name, date in dates.items() if date)
-    amount = "" if cash is None else f" {_cash_text(cash)}"
-    options += " --force" * bool(force)
-    return f"instruments correct-dividend {symbol}{amount} --number {number}{options}"
+    amount = "" if command.cash is None else f" {_cash_text(command.cash)}"
+    options += " --force" * bool(command.force)
+    return f"instruments correct-dividend {command.symbol}{amount} --number {number}{options}"
 
 
-def _correction_rows(state: ExchangeState, command: Command) -> Iterator[str]:
+def _correction_rows(state: ExchangeState, command: CorrectDividend) -> Iterator[str]:
     old, new = handlers.old_and_new(state, command)
     for name, shown, before, after in (
         ("per share", _cash_text, old.cash, new.cash),
@@ -52,14 +51,14 @@ COMMANDS: Final = (
         alone=False,
         audience=Audience.ALL_ROLES,
         rows=_correction_rows,
-        overtakes=lambda done, waiting: tuple(waiting[:3]) == tuple(done[:3]),
+        subject=lambda command: (command.symbol, command.number),
         is_idempotent=True,
     ),
     OperatorCommand(
         kind=CommandKind.WITHDRAW_ANNOUNCEMENT,
         handler=handlers.withdraw_announcement,
         check=handlers.check_withdrawal,
-        text=lambda symbol: f"clearing announce {symbol} --withdraw",
+        text=lambda command: f"clearing announce {command.symbol} --withdraw",
         alone=False,
         audience=Audience.ALL_ROLES,
         is_idempotent=True,

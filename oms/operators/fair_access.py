@@ -6,8 +6,8 @@ from collections.abc import Iterator
 from typing import TYPE_CHECKING, Any, Final
 
 from replicated_exchange.oms.audience import Audience
-from replicated_exchange.oms.commands import Command, CommandKind
-from replicated_exchange.oms.events import Event, EventKind
+from replicated_exchange.oms.commands import CommandKind, SetAccessRules
+from replicated_exchange.oms.events import AccessRuleSet, Event, EventKind
 from replicated_exchange.oms.handlers.accounts import RefusedError, find
 from replicated_exchange.oms.operators.declaration import ByValues, OperatorCommand
 from replicated_exchange.oms.operators.settings import (
@@ -28,10 +28,9 @@ if TYPE_CHECKING:
 _FIELDS: Final = (Field("delay_ms"), Field("batch_ms"))
 
 
-def _rules(state: ExchangeState, command: Command) -> list[AccessRule]:
-    _, rows = command
+def _rules(state: ExchangeState, command: SetAccessRules) -> list[AccessRule]:
     rules = []
-    for symbol, *values in rows:
+    for symbol, *values in command.rules:
         find("instrument", symbol, state.listings)
         present = state.fair_access.rule_of(symbol)[1:]
         times = [old if new is None else new for old, new in zip(present, values, strict=True)]
@@ -50,19 +49,22 @@ def _rules(state: ExchangeState, command: Command) -> list[AccessRule]:
     return rules
 
 
-def _set_access_rules(state: ExchangeState, command: Command) -> list[Event]:
+def _set_access_rules(state: ExchangeState, command: SetAccessRules) -> list[Event]:
     rules = _rules(state, command)
     for rule in rules:
         set_rule(state, rule)
-    return [(int(EventKind.ACCESS_RULE_SET), "", *rule) for rule in rules]
+    return [
+        AccessRuleSet(EventKind.ACCESS_RULE_SET, "", rule.symbol, rule.delay_ms, rule.batch_ms)
+        for rule in rules
+    ]
 
 
-def _settings(state: ExchangeState, command: Command) -> Iterator[Setting]:
+def _settings(state: ExchangeState, command: SetAccessRules) -> Iterator[Setting]:
     def now(symbol: str) -> tuple[int, int]:
         find("instrument", symbol, state.listings)
         return state.fair_access.rule_of(symbol)[1:]
 
-    return row_settings(command, "instrument", _FIELDS, now)
+    return row_settings(command, "rules", "instrument", _FIELDS, now)
 
 
 def _row_text(symbol: str, *times: Any) -> str:
@@ -86,7 +88,7 @@ COMMANDS: Final = (
     OperatorCommand(
         kind=CommandKind.SET_ACCESS_RULES,
         handler=_set_access_rules,
-        text=lambda rows: table_text("fair-access set", rows, _row_text),
+        text=lambda command: table_text("fair-access set", command.rules, _row_text),
         alone=ByValues,
         audience=Audience.ALL_ROLES,
         check=_rules,

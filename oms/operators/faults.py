@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import Final
 
 from replicated_exchange.oms.audience import Audience
-from replicated_exchange.oms.commands import Command, CommandKind
-from replicated_exchange.oms.events import Event, EventKind
+from replicated_exchange.oms.commands import CommandKind, Provoke
+from replicated_exchange.oms.events import Event, EventKind, FaultOrdered
 from replicated_exchange.oms.faults import Fault, FaultName, fault_problem, fault_text
 from replicated_exchange.oms.handlers.accounts import RefusedError, find
 from replicated_exchange.oms.handlers.faults import check_fill, open_order
@@ -14,10 +14,16 @@ from replicated_exchange.oms.operators.declaration import OperatorCommand
 from replicated_exchange.oms.state.exchange_state import ExchangeState
 
 
-def _checked(state: ExchangeState, command: Command) -> Fault:
+def _fault_in(command: Provoke) -> Fault:
+    return Fault(
+        command.name, command.variant, command.times, command.amount, command.subject, command.text
+    )
+
+
+def _checked(state: ExchangeState, command: Provoke) -> Fault:
     """The fault, with the ClOrdID of the open order that it means. Raises RefusedError."""
-    _, target, *fields = command
-    fault = Fault(*fields)
+    target = command.target
+    fault = _fault_in(command)
     find("session", target, state.sessions)
     if problem := fault_problem(fault):
         raise RefusedError(problem)
@@ -29,16 +35,16 @@ def _checked(state: ExchangeState, command: Command) -> Fault:
     return fault._replace(subject=order.cl_ord_id)
 
 
-def _provoke(state: ExchangeState, command: Command) -> list[Event]:
-    return [(int(EventKind.FAULT_ORDERED), command[1], *_checked(state, command))]
+def _provoke(state: ExchangeState, command: Provoke) -> list[Event]:
+    return [FaultOrdered(EventKind.FAULT_ORDERED, command.target, *_checked(state, command))]
 
 
 COMMANDS: Final = (
     OperatorCommand(
         kind=CommandKind.PROVOKE,
         handler=_provoke,
-        text=lambda target, *fields: f"provoke {fault_text(target, Fault(*fields))}",
-        alone=lambda state, command: bool(command[2] == FaultName.CLEAR),
+        text=lambda command: f"provoke {fault_text(command.target, _fault_in(command))}",
+        alone=lambda state, command: command.name == FaultName.CLEAR,
         audience=Audience.ALL_ROLES,
         check=_checked,
     ),

@@ -2,47 +2,52 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
-from typing import Any, Final
+from collections.abc import Iterator
+from typing import Final
 
-from replicated_exchange.oms.accounts.fee_rates import NAME_OF, Rate, RateRow
+from replicated_exchange.oms.accounts.fee_rates import NAME_OF, Rate
 from replicated_exchange.oms.audience import Audience
-from replicated_exchange.oms.commands import Command, CommandKind, SetFees
+from replicated_exchange.oms.commands import CommandKind, SetFees
 from replicated_exchange.oms.handlers import fees
 from replicated_exchange.oms.operators.declaration import OperatorCommand
+from replicated_exchange.oms.operators.settings import row_count, rows_of
+from replicated_exchange.oms.wire import Record
 
 
-def _lines(
-    cleared: Sequence[str], rates: Sequence[RateRow], tiers: Sequence[Sequence[str]]
-) -> Iterator[str]:
+def _lines(command: SetFees) -> Iterator[str]:
     """The options of `exchange fees set`, for each tier and range of prices."""
-    words: dict[tuple[str, bool], list[str]] = {(tier, False): ["--clear"] for tier in cleared}
-    for tier, liquidity, is_low, *rate in rates:
+    words: dict[tuple[str, bool], list[str]] = {
+        (tier, False): ["--clear"] for tier in command.cleared
+    }
+    for tier, liquidity, is_low, *rate in command.rates:
         option = NAME_OF.get(liquidity, str(liquidity)).replace("_", "-")
         words.setdefault((tier, is_low), []).append(f"--{option} {Rate(*rate)}")
-    for account, tier in tiers:
+    for account, tier in command.tiers:
         words.setdefault((tier, False), []).append(f"--account {account}")
     for (tier, is_low), options in words.items():
         yield f"--tier {tier}{' --below-one' if is_low else ''} {' '.join(options)}"
 
 
-def _text(cleared: Any, rates: Any, tiers: Any, at_once: bool) -> str:
+def _text(command: SetFees) -> str:
     """The record of an action has the lengths of the tables. FeeRatesSet then has the rates."""
-    verb = "fees set --now" if at_once else "fees set"
-    if not isinstance(rates, int):
-        lines = list(_lines(cleared, rates, tiers))
+    verb = "fees set --now" if command.at_once else "fees set"
+    if rows_of(command.rates) is not None:
+        lines = list(_lines(command))
         if len(lines) == 1:
             return f"{verb} {lines[0]}"
-        cleared, rates, tiers = len(cleared), len(rates), len(tiers)
-    counts = {"tiers cleared": cleared, "rates": rates, "accounts": tiers}
+    counts = {
+        "tiers cleared": row_count(command.cleared),
+        "rates": row_count(command.rates),
+        "accounts": row_count(command.tiers),
+    }
     return f"{verb} ({', '.join(f'{what}: {count:,}' for what, count in counts.items() if count)})"
 
 
-def _overtakes(done: Command, waiting: Command) -> bool:
+def _overtakes(done: SetFees, waiting: Record) -> bool:
     """Whether both commands set the same rate, or the tier of the same account."""
-    if waiting[0] != CommandKind.SET_FEES:
+    if not isinstance(waiting, SetFees):
         return False
-    one, other = SetFees(*done), SetFees(*waiting)
+    one, other = done, waiting
     cleared = {*one.cleared, *other.cleared}
     tiers = [{*each.cleared, *(row[0] for row in each.rates)} for each in (one, other)]
     return bool(
@@ -60,7 +65,7 @@ COMMANDS: Final = (
         alone=False,
         audience=Audience.ALL_ROLES,
         check=fees.schedules_after,
-        rows=lambda _, command: _lines(*command[1:4]),
+        rows=lambda _, command: _lines(command),
         overtakes=_overtakes,
         is_idempotent=True,
     ),

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Container, Iterator, Sequence
-from typing import TYPE_CHECKING, Any, Final
+from collections.abc import Container, Iterator
+from typing import TYPE_CHECKING, Final
 
 from replicated_exchange.oms.audience import Audience
-from replicated_exchange.oms.commands import Command, CommandKind
-from replicated_exchange.oms.events import Event, EventKind
+from replicated_exchange.oms.commands import CommandKind, NoteIdentities, SetIdentifiers, as_tuples
+from replicated_exchange.oms.events import Event, EventKind, IdentifiersSet
 from replicated_exchange.oms.handlers.accounts import RefusedError
 from replicated_exchange.oms.identifiers import (
     DEFAULT_CURRENCY,
@@ -19,6 +19,7 @@ from replicated_exchange.oms.operators.declaration import OperatorCommand
 from replicated_exchange.oms.operators.settings import table_text
 from replicated_exchange.oms.settlement_dates import date_text, is_date
 from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.wire import Record
 
 if TYPE_CHECKING:
     from replicated_exchange.oms import answers
@@ -35,10 +36,10 @@ def currency_on(state: ExchangeState, date: int) -> str:
     return state.identifiers.value("exchange", "", "currency", date) or DEFAULT_CURRENCY
 
 
-def _check(state: ExchangeState, command: Command) -> None:
-    _, date, rows = command
-    if not is_date(date):
-        raise RefusedError(f"{date} is not a date: write it as YYYYMMDD")
+def _check(state: ExchangeState, command: SetIdentifiers) -> None:
+    rows = command.rows
+    if not is_date(command.date):
+        raise RefusedError(f"{command.date} is not a date: write it as YYYYMMDD")
     if not 0 < len(rows) <= ROWS_MAX:
         raise RefusedError(f"the command has {len(rows):,} values, and 1 to {ROWS_MAX} are allowed")
     names: dict[str, Container[str]] = {
@@ -52,24 +53,24 @@ def _check(state: ExchangeState, command: Command) -> None:
             raise RefusedError(problem)
         if name not in names[scope]:
             raise RefusedError(f"there is no {scope} {name[:40]!r}: check its spelling")
-        if len({date, *state.identifiers.dates(scope, name, field)}) > DATES_MAX:
+        if len({command.date, *state.identifiers.dates(scope, name, field)}) > DATES_MAX:
             raise RefusedError(
                 f"{field} of {_subject(scope, name)} has values from {DATES_MAX} dates, which is "
                 "the most: name one of these dates"
             )
 
 
-def _set_identifiers(state: ExchangeState, command: Command) -> list[Event]:
+def _set_identifiers(state: ExchangeState, command: SetIdentifiers) -> list[Event]:
     _check(state, command)
-    _, date, rows = command
-    for scope, name, field, value in rows:
-        state.identifiers.set(scope, name, field, date, value)
-    return [(int(EventKind.IDENTIFIERS_SET), "", date, tuple(map(tuple, rows)))]
+    for scope, name, field, value in command.rows:
+        state.identifiers.set(scope, name, field, command.date, value)
+    return [
+        IdentifiersSet(EventKind.IDENTIFIERS_SET, "", command.date, rows=as_tuples(command.rows))
+    ]
 
 
-def _note_identities(state: ExchangeState, command: Command) -> list[Event]:
-    _, noted, arguments = command
-    if noted not in NOTED_COMMANDS or not arguments.isprintable():
+def _note_identities(state: ExchangeState, command: NoteIdentities) -> list[Event]:
+    if command.command not in NOTED_COMMANDS or not command.arguments.isprintable():
         raise RefusedError(f"a note is one line about one of {', '.join(NOTED_COMMANDS)}")
     return []
 
@@ -78,25 +79,25 @@ def _subject(scope: str, name: str) -> str:
     return f"{scope} {name}".strip()
 
 
-def _text(date: int, rows: Sequence[Any] | int) -> str:
+def _text(command: SetIdentifiers) -> str:
     def row_text(scope: str, name: str, field: str, value: str) -> str:
         return f"{_subject(scope, name)} --{field.replace('_', '-')} {value!r}"
 
-    return f"{table_text('reference', rows, row_text)} --from {date_text(date)}"
+    return f"{table_text('reference', command.rows, row_text)} --from {date_text(command.date)}"
 
 
-def _rows(state: ExchangeState, command: Command) -> Iterator[str]:
-    _, date, rows = command
-    for scope, name, field, value in rows:
-        old = state.identifiers.value(scope, name, field, date)
+def _rows(state: ExchangeState, command: SetIdentifiers) -> Iterator[str]:
+    for scope, name, field, value in command.rows:
+        old = state.identifiers.value(scope, name, field, command.date)
         yield f"{_subject(scope, name)}: {field} {old or 'none'} -> {value or 'none'}"
 
 
-def _overtakes(done: Command, waiting: Command) -> bool:
-    if tuple(waiting[:2]) != tuple(done[:2]):
+def _overtakes(done: SetIdentifiers, waiting: Record) -> bool:
+    """Whether both commands set the same value from the same date on."""
+    if not isinstance(waiting, SetIdentifiers) or waiting.date != done.date:
         return False
-    keys = {tuple(row[:3]) for row in done[2]}
-    return any(tuple(row[:3]) in keys for row in waiting[2])
+    keys = {(scope, name, field) for scope, name, field, _ in done.rows}
+    return any((scope, name, field) in keys for scope, name, field, _ in waiting.rows)
 
 
 COMMANDS: Final = (
@@ -114,7 +115,7 @@ COMMANDS: Final = (
     OperatorCommand(
         kind=CommandKind.NOTE_IDENTITIES,
         handler=_note_identities,
-        text=lambda noted, arguments: f"{noted} {arguments}",
+        text=lambda command: f"{command.command} {command.arguments}",
         alone=True,  # whoever can write to the files can change them without this command
         audience=Audience.STAFF,
     ),

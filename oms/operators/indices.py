@@ -8,11 +8,17 @@ from collections.abc import Iterator, Sequence
 from typing import Any, Final
 
 from replicated_exchange.oms.audience import Audience
-from replicated_exchange.oms.commands import AddIndex, ChangeIndex, Command, CommandKind
+from replicated_exchange.oms.commands import (
+    AddIndex,
+    ChangeIndex,
+    CommandKind,
+    RemoveIndex,
+)
 from replicated_exchange.oms.events import Event
 from replicated_exchange.oms.events.indices import IndexCause, Weighting
 from replicated_exchange.oms.handlers.accounts import RefusedError, find
 from replicated_exchange.oms.operators.declaration import OperatorCommand
+from replicated_exchange.oms.operators.settings import row_count
 from replicated_exchange.oms.price import BASIS_POINTS, HIGHEST_PRICE, format_price
 from replicated_exchange.oms.state.exchange_state import ExchangeState
 from replicated_exchange.oms.state.indices import (
@@ -29,6 +35,7 @@ from replicated_exchange.oms.state.operator_tasks import Findings
 from replicated_exchange.oms.state.partition_summaries import Source
 from replicated_exchange.oms.trading.indices import index_set, level_of, set_members, value_of
 from replicated_exchange.oms.trading.partition_index_prices import ANSWER_NS, ask_for_prices
+from replicated_exchange.oms.wire import Record
 
 LONGEST_TITLE: Final = 80
 _NAME: Final = re.compile(r"[A-Z0-9][A-Z0-9._-]{0,7}")
@@ -63,12 +70,13 @@ def _is_elsewhere(state: ExchangeState, symbol: str) -> bool:
 
 
 def _survey(
-    state: ExchangeState, command: Command, findings: Findings, room: int
+    state: ExchangeState, command: AddIndex | ChangeIndex, findings: Findings, room: int
 ) -> tuple[Findings, int, bool]:
     """Wait for the prices of the named members that other partitions have. The findings of a
     complete survey are () or the refusal."""
-    summaries, rows = state.summaries, _rows_in(command)[:MEMBERS_MAX]
-    symbols = [row[0] for row in rows if _is_elsewhere(state, row[0])]
+    summaries = state.summaries
+    members = command.members[:MEMBERS_MAX]
+    symbols = [symbol for symbol, *_ in members if _is_elsewhere(state, symbol)]
     if not symbols:
         return (), 0, True
     asked = findings[0] if findings else ask_for_prices(state, symbols)
@@ -84,11 +92,6 @@ def _survey(
         for each in silent[:1]
     )
     return tuple(problems), len(symbols), True
-
-
-def _rows_in(command: Command) -> Rows:
-    is_new = command[0] == CommandKind.ADD_INDEX
-    return AddIndex(*command).members if is_new else ChangeIndex(*command).members
 
 
 def _with_rows(
@@ -139,9 +142,9 @@ def _check_size(state: ExchangeState, name: str, count: int) -> None:
         )
 
 
-def _check_new(state: ExchangeState, command: Command) -> dict[str, Constituent]:
+def _check_new(state: ExchangeState, command: AddIndex) -> dict[str, Constituent]:
     """Return the members of a valid AddIndex."""
-    _, name, title, weighting, _, level, rows = command
+    name = command.name
     if not _NAME.fullmatch(name):
         raise RefusedError(
             f"{name[:40]!r} cannot name an index: use 1 to 8 capitals, digits, '.', '_' or '-', "
@@ -153,64 +156,70 @@ def _check_new(state: ExchangeState, command: Command) -> dict[str, Constituent]
         raise RefusedError(f"{name} is an instrument: give the index another name")
     if len(state.indices.by_name) >= INDICES_MAX:
         raise RefusedError(f"there are {INDICES_MAX} indices, which is the most: remove one first")
-    if weighting not in tuple(Weighting):
-        raise RefusedError(f"{weighting} is no weighting: use price or value")
-    _check_title(title)
-    members = _with_rows(state, weighting, {}, rows)
+    if command.weighting not in tuple(Weighting):
+        raise RefusedError(f"{command.weighting} is no weighting: use price or value")
+    _check_title(command.title)
+    members = _with_rows(state, command.weighting, {}, command.members)
     _check_size(state, name, len(members))
-    _check_level(state, members, level)
+    _check_level(state, members, command.level)
     return members
 
 
-def _add(state: ExchangeState, command: Command) -> list[Event]:
-    members, new = _check_new(state, command), AddIndex(*command)
-    index = Index(new.name, new.title, int(new.weighting), new.is_total_return, state.last_time_ns)
+def _add(state: ExchangeState, command: AddIndex) -> list[Event]:
+    members = _check_new(state, command)
+    index = Index(
+        command.name,
+        command.title,
+        int(command.weighting),
+        command.is_total_return,
+        state.last_time_ns,
+    )
     state.indices.by_name[index.name] = index
-    set_members(state, index, members, new.level)
+    set_members(state, index, members, command.level)
     return [index_set(state, index, IndexCause.ADDED)]
 
 
-def _index(state: ExchangeState, command: Command) -> Index:
-    if (index := state.indices.by_name.get(command[1])) is None:
+def _index(state: ExchangeState, command: ChangeIndex | RemoveIndex) -> Index:
+    if (index := state.indices.by_name.get(command.name)) is None:
         raise RefusedError(
-            f"there is no index {command[1][:40]!r}: `exchange market indices show` lists all"
+            f"there is no index {command.name[:40]!r}: `exchange market indices show` lists all"
         )
     return index
 
 
-def _check_change(state: ExchangeState, command: Command) -> dict[str, Constituent]:
+def _check_change(state: ExchangeState, command: ChangeIndex) -> dict[str, Constituent]:
     """Return the members after a valid ChangeIndex."""
-    index, change = _index(state, command), ChangeIndex(*command)
-    _check_title(change.title or "")
-    named = _with_rows(state, index.weighting, index.members, change.members)
-    members = named if change.replaces_members else index.members | named
-    if len(change.removed) > MEMBERS_MAX:
+    index = _index(state, command)
+    _check_title(command.title or "")
+    named = _with_rows(state, index.weighting, index.members, command.members)
+    members = named if command.replaces_members else index.members | named
+    if len(command.removed) > MEMBERS_MAX:
         raise RefusedError(f"an index has at most {MEMBERS_MAX:,} members to remove")
-    for symbol in dict.fromkeys(change.removed):
+    for symbol in dict.fromkeys(command.removed):
         if symbol in named:
             raise RefusedError(f"{symbol} is both named and removed: choose one")
         if symbol not in index.members:
             raise RefusedError(f"{symbol[:40]!r} is no member of {index.name}: check its spelling")
         members.pop(symbol, None)
     _check_size(state, index.name, len(members))
-    if change.level:
-        _check_level(state, members, change.level)
+    if command.level:
+        _check_level(state, members, command.level)
     elif members != index.members:
         _check_precision(state, members, level_of(state, index))
     return members
 
 
-def _change(state: ExchangeState, command: Command) -> list[Event]:
-    members, change = _check_change(state, command), ChangeIndex(*command)
+def _change(state: ExchangeState, command: ChangeIndex) -> list[Event]:
+    members = _check_change(state, command)
     index = _index(state, command)
-    if change.title is not None:
-        index.title = change.title
-    if change.level or members != index.members:
-        set_members(state, index, members, change.level)
+    if command.title is not None:
+        index.title = command.title
+    if command.level or members != index.members:
+        set_members(state, index, members, command.level)
     return [index_set(state, index, IndexCause.CHANGED)]
 
 
-def _remove(state: ExchangeState, command: Command) -> list[Event]:
+def _remove(state: ExchangeState, command: RemoveIndex) -> list[Event]:
     index = _index(state, command)
     del state.indices.by_name[index.name]
     return [index_set(state, index, IndexCause.REMOVED)]
@@ -233,67 +242,69 @@ def _member_text(symbol: str, shares: int, free_float_bps: int) -> str:
 def _words(rows: Rows | int, noun: str, option: str = "") -> list[str]:
     """A short table in full, and the length of a long one."""
     if isinstance(rows, int) or len(rows) > _NAMED_IN_TEXT:
-        count = rows if isinstance(rows, int) else len(rows)
+        count = row_count(rows)
         return [f"({count:,} {noun})"] if count else []
     return [f"{option} {row}" if option else _member_text(*row) for row in rows]
 
 
-def _add_text(
-    name: str, title: str, weighting: int, is_total_return: bool, level: int, rows: Rows | int
-) -> str:
-    words = ["indices add", name, *_words(rows, "members")]
-    words += ["--by", Weighting(weighting).name.lower(), "--level", _level_text(level)]
-    words += ["--total-return"] * is_total_return + [f"--title {title!r}"] * bool(title)
+def _add_text(command: AddIndex) -> str:
+    words = ["indices add", command.name, *_words(command.members, "members")]
+    words += ["--by", Weighting(command.weighting).name.lower()]
+    words += ["--level", _level_text(command.level)]
+    if command.is_total_return:
+        words.append("--total-return")
+    if command.title:
+        words.append(f"--title {command.title!r}")
     return " ".join(words)
 
 
-def _change_text(
-    name: str, title: str | None, level: int, rows: Rows | int, removed: Rows | int, replaces: bool
-) -> str:
-    words = ["indices change", name, *_words(rows, "members"), *["--replace"] * replaces]
-    words += _words(removed, "members are removed", "--remove")
-    words += [f"--level {_level_text(level)}"] * bool(level)
-    return " ".join(words + [f"--title {title!r}"] * (title is not None))
+def _change_text(command: ChangeIndex) -> str:
+    words = ["indices change", command.name, *_words(command.members, "members")]
+    if command.replaces_members:
+        words.append("--replace")
+    words += _words(command.removed, "members are removed", "--remove")
+    if command.level:
+        words.append(f"--level {_level_text(command.level)}")
+    if command.title is not None:
+        words.append(f"--title {command.title!r}")
+    return " ".join(words)
 
 
 def _level_text(level: int) -> str:
     return "-" * (level < 0) + format_price(abs(level))
 
 
-def _added_rows(state: ExchangeState, command: Command) -> Iterator[str]:
-    return (f"{_member_text(*row)} joins" for row in AddIndex(*command).members)
+def _added_rows(state: ExchangeState, command: AddIndex) -> Iterator[str]:
+    return (f"{_member_text(*row)} joins" for row in command.members)
 
 
-def _changed_rows(state: ExchangeState, command: Command) -> Iterator[str]:
-    change = ChangeIndex(*command)
-    index = state.indices.by_name.get(change.name)
+def _changed_rows(state: ExchangeState, command: ChangeIndex) -> Iterator[str]:
+    index = state.indices.by_name.get(command.name)
     old = {} if index is None else index.members
-    for row in change.members:
-        symbol, member = row[0], old.get(row[0])
+    for symbol, shares, free_float_bps in command.members:
+        member = old.get(symbol)
         if member is None:
-            yield f"{_member_text(*row)} joins"
-        elif (
-            new := Constituent(row[1] or member.shares, row[2] or member.free_float_bps)
-        ) != member:
+            yield f"{_member_text(symbol, shares, free_float_bps)} joins"
+            continue
+        new = Constituent(shares or member.shares, free_float_bps or member.free_float_bps)
+        if new != member:
             yield f"{_member_text(symbol, *member)} -> {_member_text(symbol, *new)}"
-    named = {row[0] for row in change.members}
-    left_out = [each for each in old if change.replaces_members and each not in named]
-    yield from (f"{symbol} leaves" for symbol in dict.fromkeys((*change.removed, *left_out)))
+    named = {symbol for symbol, *_ in command.members}
+    left_out = [each for each in old if command.replaces_members and each not in named]
+    yield from (f"{symbol} leaves" for symbol in dict.fromkeys((*command.removed, *left_out)))
 
 
-def counts_shares_of(command: Command, symbol: str) -> bool:
+def counts_shares_of(command: Record, symbol: str) -> bool:
     """Whether a command gives an index a number of shares of the symbol, which a split outdates."""
-    if command[0] not in (CommandKind.ADD_INDEX, CommandKind.CHANGE_INDEX):
+    if not isinstance(command, AddIndex | ChangeIndex):
         return False
-    return any(row[0] == symbol and row[1] for row in _rows_in(command))
+    return any(named == symbol and shares for named, shares, _ in command.members)
 
 
-def _ends_proposals(done: Command, waiting: Command) -> bool:
+def _ends_proposals(done: AddIndex | RemoveIndex, waiting: Record) -> bool:
     """A proposal for an index must not reach a later one of the same name."""
-    return waiting[0] in _KINDS and waiting[1] == done[1]
+    return isinstance(waiting, AddIndex | ChangeIndex | RemoveIndex) and waiting.name == done.name
 
-
-_KINDS: Final = (CommandKind.ADD_INDEX, CommandKind.CHANGE_INDEX, CommandKind.REMOVE_INDEX)
 
 COMMANDS: Final = (
     OperatorCommand(
@@ -322,7 +333,7 @@ COMMANDS: Final = (
     OperatorCommand(
         kind=CommandKind.REMOVE_INDEX,
         handler=_remove,
-        text=lambda name: f"indices remove {name}",
+        text=lambda command: f"indices remove {command.name}",
         alone=False,
         audience=Audience.ALL_ROLES,
         check=_index,

@@ -4,10 +4,15 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from itertools import islice
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from replicated_exchange.oms.audience import Audience
-from replicated_exchange.oms.commands import Command, CommandKind
+from replicated_exchange.oms.commands import (
+    CommandKind,
+    FullSetKycStates,
+    NotePersonalData,
+    SetKycRules,
+)
 from replicated_exchange.oms.events.kyc import STATE_NAMES, DataChange, KycState
 from replicated_exchange.oms.handlers import kyc
 from replicated_exchange.oms.handlers.accounts import find
@@ -19,7 +24,7 @@ from replicated_exchange.oms.operators.settings import (
     lower_is_safer,
     options_text,
     row_settings,
-    settings_at,
+    settings_of,
     table_text,
 )
 from replicated_exchange.oms.state.exchange_state import ExchangeState
@@ -36,14 +41,15 @@ def _state_text(kyc_state: int) -> str:
     return STATE_NAMES.get(kyc_state, str(kyc_state))
 
 
-def _states_text(rows: Any, last_findings: Any = ()) -> str:
-    return table_text("kyc set", rows, lambda name, to: f"{name} {_state_text(to)}")
+def _states_text(command: FullSetKycStates) -> str:
+    return table_text("kyc set", command.rows, lambda name, to: f"{name} {_state_text(to)}")
 
 
-def _change_text(name: str, change: int) -> str:
+def _change_text(command: NotePersonalData) -> str:
+    change = command.change
     if change == DataChange.ERASE:
-        return f"kyc erase {name}"
-    return f"kyc store {name}{' --replace' if change == DataChange.REPLACE else ''}"
+        return f"kyc erase {command.account}"
+    return f"kyc store {command.account}{' --replace' if change == DataChange.REPLACE else ''}"
 
 
 def _is_safer(old: int, new: int) -> bool:
@@ -65,16 +71,21 @@ _RULES: Final = (
 )
 
 
-def _states(state: ExchangeState, command: Command) -> Iterator[Setting]:
+def _states(state: ExchangeState, command: FullSetKycStates) -> Iterator[Setting]:
     def now(name: str) -> list[int]:
         find("account", name, state.accounts)
         return [state.kyc.of(name).state]
 
-    return row_settings(command, "account", [_STATE], now)
+    return row_settings(command, "rows", "account", [_STATE], now)
 
 
-def _rules(state: ExchangeState, command: Command) -> Iterator[Setting]:
-    return settings_at((1,), "KYC", _RULES, (state.kyc.is_required, state.kyc.has_provider))
+def _rules(state: ExchangeState, command: SetKycRules) -> Iterator[Setting]:
+    now = state.kyc.is_required, state.kyc.has_provider
+    return settings_of(("is_required", "has_provider"), "KYC", _RULES, now)
+
+
+def _rules_text(command: SetKycRules) -> str:
+    return "apply [kyc]" + options_text(_RULES, (command.is_required, command.has_provider))
 
 
 COMMANDS: Final = (
@@ -91,7 +102,7 @@ COMMANDS: Final = (
     OperatorCommand(
         kind=CommandKind.SET_KYC_RULES,
         handler=kyc.set_kyc_rules,
-        text=lambda *values: f"apply [kyc]{options_text(_RULES, values)}",
+        text=_rules_text,
         alone=ByValues,
         audience=Audience.ALL_ROLES,
         settings=_rules,

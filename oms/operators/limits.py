@@ -17,18 +17,25 @@ from replicated_exchange.oms.accounts.limits import (
 from replicated_exchange.oms.accounts.quote_guard import QuoteRules
 from replicated_exchange.oms.accounts.statuses import Party
 from replicated_exchange.oms.audience import Audience
-from replicated_exchange.oms.commands import Command, CommandKind, SetLimits
+from replicated_exchange.oms.commands import (
+    Command,
+    CommandKind,
+    ProtectQuotes,
+    SetLimits,
+    SetStatus,
+)
 from replicated_exchange.oms.handlers import accounts
 from replicated_exchange.oms.handlers.accounts import RefusedError, find
 from replicated_exchange.oms.operators.accounts import account_of, ledger_of
 from replicated_exchange.oms.operators.declaration import ByValues, OperatorCommand, Sender
 from replicated_exchange.oms.operators.settings import (
     Field,
+    Place,
     Setting,
     higher_is_safer,
+    item_settings,
     lower_limit_is_safer,
     options_text,
-    settings_at,
 )
 from replicated_exchange.oms.price import format_exactly
 from replicated_exchange.oms.state.exchange_state import ExchangeState
@@ -60,40 +67,42 @@ _LIMITS: Final = tuple(map(_limit_field, Limits._fields))
 _STATUS: Final = Field("status", higher_is_safer, lambda status: _STATUSES.get(status, str(status)))
 
 
-def _limits(state: ExchangeState, command: Command) -> Iterator[Setting]:
-    _, setter, scope, name, values = command
+def _limits(state: ExchangeState, command: SetLimits) -> Iterator[Setting]:
+    scope = command.scope
     ledger = ledger_of(state)
-    if setter not in _SETTERS or len(values) > len(_LIMITS):
+    if command.setter not in _SETTERS or len(command.limits) > len(_LIMITS):
         raise RefusedError("the limits come from a program of another release")
     if scope not in (Scope.FIRM, Scope.ACCOUNT):
         raise RefusedError("limits are for a firm or for an account")
     whose = Scope(scope).name.lower()
-    find(whose, name, ledger.sums_of(scope))
-    now = ledger.limits.get((scope, name), {}).get(setter, NO_LIMITS)
-    subject = f"{whose} {name}, as set by the {_SETTERS[setter].replace('-', ' ')}"
-    return settings_at((4, 0), subject, _LIMITS[: len(values)], now[: len(values)])
+    find(whose, command.name, ledger.sums_of(scope))
+    now = ledger.limits.get((scope, command.name), {}).get(command.setter, NO_LIMITS)
+    subject = f"{whose} {command.name}, as set by the {_SETTERS[command.setter].replace('-', ' ')}"
+    return item_settings(
+        "limits", subject, _LIMITS[: len(command.limits)], now[: len(command.limits)]
+    )
 
 
-def _limits_text(setter: int, scope: int, name: str, values: Sequence[int | None]) -> str:
-    firm = " --firm" if scope == Scope.FIRM else ""
-    by = "" if setter == Setter.EXCHANGE else f" --as {_SETTERS[setter]}"
+def _limits_text(command: SetLimits) -> str:
+    firm = " --firm" if command.scope == Scope.FIRM else ""
+    by = "" if command.setter == Setter.EXCHANGE else f" --as {_SETTERS[command.setter]}"
+    values = command.limits
     if None not in values:  # a command that names all limits shows those that exist
-        values = [value or None for value in values]
-    return f"risk set {name}{firm}{by}{options_text(_LIMITS, values)}"
+        values = tuple(value or None for value in values)
+    return f"risk set {command.name}{firm}{by}{options_text(_LIMITS, values)}"
 
 
-def _status(state: ExchangeState, command: Command) -> Iterator[Setting]:
-    _, scope, name, symbol, status = command
-    if status not in (None, *Status) or scope not in tuple(Scope):
-        raise RefusedError(f"scope {scope} and status {status} do not exist")
-    party = Party(scope, name, symbol)
-    yield Setting((4,), party.describe(), _STATUS, state.statuses.of(party))
+def _status(state: ExchangeState, command: SetStatus) -> Iterator[Setting]:
+    if command.status not in (None, *Status) or command.scope not in tuple(Scope):
+        raise RefusedError(f"scope {command.scope} and status {command.status} do not exist")
+    party = Party(command.scope, command.name, command.symbol)
+    yield Setting(Place("status"), party.describe(), _STATUS, state.statuses.of(party))
 
 
-def _status_text(scope: int, name: str, symbol: str, status: int) -> str:
-    whom = f"{Scope(scope).name.lower()} {name}".strip()
-    where = f" --symbol {symbol}" if symbol else ""
-    return f"kill-switch --{whom}{where} --status {_STATUS.shown(status)}"
+def _status_text(command: SetStatus) -> str:
+    whom = f"{Scope(command.scope).name.lower()} {command.name}".strip()
+    where = f" --symbol {command.symbol}" if command.symbol else ""
+    return f"kill-switch --{whom}{where} --status {_STATUS.shown(command.status)}"
 
 
 def is_as_strict(old: Sequence[int], new: Sequence[int]) -> bool:
@@ -123,16 +132,15 @@ def _quote_options(rules: Sequence[int] | int) -> str:
 _QUOTES: Final = Field("quote_protection", is_as_strict, lambda now: _quote_options(now) or "none")
 
 
-def _quote_protection(state: ExchangeState, command: Command) -> Iterator[Setting]:
-    _, name, symbol, _ = command
-    guard = account_of(state, name).quotes.get(symbol)
-    subject = Party(int(Scope.ACCOUNT), name, symbol).describe()
-    yield Setting((3,), subject, _QUOTES, () if guard is None else tuple(guard.rules))
+def _quote_protection(state: ExchangeState, command: ProtectQuotes) -> Iterator[Setting]:
+    guard = account_of(state, command.account).quotes.get(command.symbol)
+    subject = Party(int(Scope.ACCOUNT), command.account, command.symbol).describe()
+    yield Setting(Place("rules"), subject, _QUOTES, () if guard is None else tuple(guard.rules))
 
 
-def _quotes_text(account: str, symbol: str, rules: Sequence[int] | int) -> str:
-    where = f" --symbol {symbol}" if symbol else ""
-    return f"risk protect-quotes {account}{where} {_quote_options(rules)}".strip()
+def _quotes_text(command: ProtectQuotes) -> str:
+    where = f" --symbol {command.symbol}" if command.symbol else ""
+    return f"risk protect-quotes {command.account}{where} {_quote_options(command.rules)}".strip()
 
 
 COMMANDS: Final = (

@@ -12,9 +12,18 @@ from collections.abc import Iterator, Sequence
 from enum import StrEnum
 from typing import Any, Final, NamedTuple
 
+from replicated_exchange.oms import wire
 from replicated_exchange.oms.accounts.limits import Scope
 from replicated_exchange.oms.audience import Audience
-from replicated_exchange.oms.commands import Command, CommandKind
+from replicated_exchange.oms.commands import (
+    BookAgain,
+    Command,
+    CommandKind,
+    FullAdjustCash,
+    FullBookAgain,
+    FullTransferAssets,
+    ReverseBooking,
+)
 from replicated_exchange.oms.events import BookingReason, Event
 from replicated_exchange.oms.handlers.accounts import (
     HIGHEST_TRANSFER,
@@ -31,12 +40,14 @@ from replicated_exchange.oms.operators.lost_cancels import (
     cancel_again,
     sessions_with_orders,
 )
+from replicated_exchange.oms.operators.payments import Payment
 from replicated_exchange.oms.operators.settings import table_text
 from replicated_exchange.oms.price import format_exactly
 from replicated_exchange.oms.state.exchange_state import ExchangeState
 from replicated_exchange.oms.trading import payments
 from replicated_exchange.oms.trading.account_descriptions import report_positions
 from replicated_exchange.oms.trading.bookings import book_like_a_trade, book_reversibly
+from replicated_exchange.oms.wire import Record
 
 ROWS_MAX: Final = 100
 """Of each table of one command or query."""
@@ -112,11 +123,23 @@ class LostPayment(NamedTuple):
     def command(self) -> Command:
         """The deposit, withdrawal or transfer as its sender would repeat it; otherwise ()."""
         if self.reason in _OF_CASH:
-            return int(CommandKind.ADJUST_CASH), self.account, self.amount, self.reference
+            cash = FullAdjustCash(
+                CommandKind.ADJUST_CASH, self.account, self.amount, self.reference
+            )
+            return wire.up_to(cash, "reference")
         if self.reason != BookingReason.TRANSFER:
             return ()
-        moved = self.account, self.target, -self.amount, self.symbol, -self.quantity
-        return int(CommandKind.TRANSFER_ASSETS), *moved, self.note, self.reference
+        transfer = FullTransferAssets(
+            CommandKind.TRANSFER_ASSETS,
+            source=self.account,
+            target=self.target,
+            amount=-self.amount,
+            symbol=self.symbol,
+            quantity=-self.quantity,
+            note=self.note,
+            reference=self.reference,
+        )
+        return wire.up_to(transfer, "reference")
 
     def with_origin(self, note: str) -> str:
         booking = f", booking {self.number}" * bool(self.number)
@@ -155,10 +178,10 @@ def _left_out_key(event_seq: int) -> bytes:
     return payments.digest_of(None, "left out", event_seq)
 
 
-def _reversal(state: ExchangeState, lost: LostPayment) -> Command:
+def _reversal(state: ExchangeState, lost: LostPayment) -> ReverseBooking:
     """A booking that was lost too has a new number."""
     _, number = state.payments.references.get(_booked_key(lost.reverses), (b"", lost.reverses))
-    return int(CommandKind.REVERSE_BOOKING), number, True
+    return ReverseBooking(CommandKind.REVERSE_BOOKING, number, force=True)
 
 
 def _halves(lost: LostPayment) -> list[tuple[str, int]]:
@@ -193,7 +216,7 @@ def _is_due(state: ExchangeState, lost: LostPayment) -> bool:
     ledger = ledger_of(state)
     if lost.reason == BookingReason.REVERSAL:
         reversal = _reversal(state, lost)
-        if (booking := state.bookings.reversible.get(reversal[1])) is None:
+        if (booking := state.bookings.reversible.get(reversal.number)) is None:
             raise RefusedError(
                 f"the exchange cannot reverse booking {lost.reverses}: if the account has that "
                 "payment, book the opposite"
@@ -266,31 +289,31 @@ def left_out_among(state: ExchangeState, *events: int) -> Sequence[int]:
     return [each for each in events if _left_out_key(each) in state.payments.references]
 
 
-def _cancels_in(command: Command) -> list[LostCancel]:
-    return [LostCancel(*row) for table in command[3:] for row in table]
+def _cancels_in(command: FullBookAgain) -> list[LostCancel]:
+    return [LostCancel(*row) for row in command.cancels]
 
 
-def _check(state: ExchangeState, command: Command) -> None:
-    only_cancels = not any(command[1:3])
+def _check(state: ExchangeState, command: FullBookAgain) -> None:
+    only_cancels = not (command.payments or command.left_out)
     if not (state.restores.restored_s or (only_cancels and state.lost_history.halted)):
         raise RefusedError("no events were ever lost here: book a payment with `exchange accounts`")
     if any(each.scope not in tuple(Scope) for each in _cancels_in(command)):
         raise RefusedError("a cancel is for everybody, a firm, an account or a session")
-    if not 0 < max(map(len, command[1:])) <= ROWS_MAX:
+    tables = command.payments, command.left_out, command.cancels
+    if not 0 < max(map(len, tables)) <= ROWS_MAX:
         raise RefusedError(f"one command books or leaves out 1 to {ROWS_MAX} lost events")
 
 
-def _book_again(state: ExchangeState, command: Command) -> list[Event]:
+def _book_again(state: ExchangeState, command: FullBookAgain) -> list[Event]:
     """A row that is not open is skipped, so that it does not keep the others from their turn."""
-    _, rows, left_out, _ = (*command, ()) if len(command) == 3 else command
     events: list[Event] = []
-    for event_seq in left_out:
+    for event_seq in command.left_out:
         state.payments.keep_reference(_left_out_key(event_seq), b"", 0)
     for cancel in _cancels_in(command):
         if _cancel_standing(state, cancel) == Standing.OPEN:
             events += cancel_again(state, cancel)
             state.payments.keep_reference(_booked_key(0, cancel.event_seq), b"", 0)
-    for lost in map(LostPayment._make, rows):
+    for lost in map(LostPayment._make, command.payments):
         if standing_of(state, lost) == Standing.OPEN:
             first = state.bookings.last_number + 1
             events += _book(state, lost, first)
@@ -334,20 +357,22 @@ def _book(state: ExchangeState, lost: LostPayment, first: int) -> list[Event]:
 
 
 def _row_text(*row: Any) -> str:
-    return f"lost event {row[0]}, {LostPayment(*row).describe()}"
+    lost = LostPayment(*row)
+    return f"lost event {lost.event_seq}, {lost.describe()}"
 
 
-def _rows(state: ExchangeState, command: Command) -> Iterator[str]:
-    yield from (_row_text(*row) for row in command[1])
-    yield from (f"lost event {each} is left out" for each in command[2])
+def _rows(state: ExchangeState, command: FullBookAgain) -> Iterator[str]:
+    yield from (_row_text(*row) for row in command.payments)
+    yield from (f"lost event {each} is left out" for each in command.left_out)
     cancels = (each for each in _cancels_in(command) if each.scope in tuple(Scope))
     yield from (f"lost event {each.event_seq}, {each.describe()}" for each in cancels)
 
 
-def _repeats(done: Command, waiting: Command) -> bool:
+def _repeats(done: BookAgain, waiting: Record) -> bool:
     """A proposal that was approved in the lost part waits again after a restore."""
-    wanted, reference = payments.payments_in(waiting), payments.reference_in(waiting)
-    for lost in map(LostPayment._make, done[1]):
+    wanted = payments.payments_in(waiting) if isinstance(waiting, Payment) else []
+    reference = waiting.reference if isinstance(waiting, Payment) else ""
+    for lost in map(LostPayment._make, done.payments):
         amount = (lost.quantity or lost.amount) * (-1 if lost.target else 1)
         is_equal = (lost.account, lost.target, lost.symbol, amount) in wanted
         if is_equal and reference in ("", lost.reference):
@@ -361,7 +386,7 @@ COMMANDS: Final = (
     OperatorCommand(
         kind=CommandKind.BOOK_AGAIN,
         handler=_book_again,
-        text=lambda rows, *others: table_text("recovery confirm-restore", rows, _row_text),
+        text=lambda command: table_text("recovery confirm-restore", command.payments, _row_text),
         alone=False,
         audience=Audience.STAFF,  # an event that is left out may be a KYC finding
         check=_check,

@@ -9,10 +9,16 @@ from replicated_exchange.oms.accounts.margin import (
     AMOUNTS,
     DEFAULT_RATE_BPS,
     OF_THE_EXCHANGE,
+    MarginRules,
     OwnMargin,
 )
 from replicated_exchange.oms.audience import Audience
-from replicated_exchange.oms.commands import Command, CommandKind
+from replicated_exchange.oms.commands import (
+    CommandKind,
+    SetAccountMargin,
+    SetMarginRates,
+    SetMarginRules,
+)
 from replicated_exchange.oms.handlers import margin
 from replicated_exchange.oms.handlers.accounts import find
 from replicated_exchange.oms.operators.accounts import ledger_of
@@ -29,7 +35,7 @@ from replicated_exchange.oms.operators.settings import (
     never_safer,
     options_text,
     row_settings,
-    settings_at,
+    settings_of,
     table_text,
 )
 from replicated_exchange.oms.price import format_exactly
@@ -56,16 +62,16 @@ def _own_rate_rises(old: int, new: int) -> bool:
 _RATES: Final = (Field("initial_bps", _own_rate_rises), Field("short_bps", _own_rate_rises))
 
 
-def _rules(state: ExchangeState, command: Command) -> Iterator[Setting]:
-    return settings_at((1,), "margin rules", _RULES, ledger_of(state).margin_rules)
+def _rules(state: ExchangeState, command: SetMarginRules) -> Iterator[Setting]:
+    return settings_of(MarginRules._fields, "margin rules", _RULES, ledger_of(state).margin_rules)
 
 
-def _rates(state: ExchangeState, command: Command) -> Iterator[Setting]:
+def _rates(state: ExchangeState, command: SetMarginRates) -> Iterator[Setting]:
     def now(symbol: str) -> tuple[int, int]:
         security = find("instrument", symbol, ledger_of(state).securities)
         return security.initial_bps, security.short_bps
 
-    return row_settings(command, "instrument", _RATES, now)
+    return row_settings(command, "rates", "instrument", _RATES, now)
 
 
 def _own_field(name: str, usual: int = 0) -> Field:
@@ -82,16 +88,18 @@ def _own_field(name: str, usual: int = 0) -> Field:
     return Field(name, is_safer, shown)
 
 
-def _own(state: ExchangeState, command: Command) -> Iterator[Setting]:
+def _own(state: ExchangeState, command: SetAccountMargin) -> Iterator[Setting]:
     ledger = ledger_of(state)
-    account, rules = find("account", command[1], ledger.accounts), ledger.margin_rules
+    account, rules = find("account", command.account, ledger.accounts), ledger.margin_rules
     usual = rules.initial_bps, DEFAULT_RATE_BPS, rules.short_bps, rules.min_equity
     fields = map(_own_field, OwnMargin._fields, usual)
-    return settings_at((2,), f"account {account.name}", fields, account.own_margin or OwnMargin())
+    now = account.own_margin or OwnMargin()
+    return settings_of(OwnMargin._fields, f"account {account.name}", fields, now)
 
 
-def _own_text(account: str, *values: Any) -> str:
-    return f"accounts margin {account}{options_text(map(_own_field, OwnMargin._fields), values)}"
+def _own_text(command: SetAccountMargin) -> str:
+    options = options_text(map(_own_field, OwnMargin._fields), margin.own_margin_in(command))
+    return f"accounts margin {command.account}{options}"
 
 
 def _row_text(symbol: str, *rates: Any) -> str:
@@ -102,7 +110,7 @@ COMMANDS: Final = (
     OperatorCommand(
         kind=CommandKind.SET_MARGIN_RULES,
         handler=margin.set_margin_rules,
-        text=lambda *values: "risk margin" + options_text(_RULES, values),
+        text=lambda command: "risk margin" + options_text(_RULES, margin.rules_in(command)),
         alone=ByValues,
         audience=Audience.ALL_ROLES,
         makes_trades=liquidates_at_once,
@@ -114,7 +122,7 @@ COMMANDS: Final = (
     OperatorCommand(
         kind=CommandKind.SET_MARGIN_RATES,
         handler=margin.set_margin_rates,
-        text=lambda rows: table_text("instruments change", rows, _row_text),
+        text=lambda command: table_text("instruments change", command.rates, _row_text),
         alone=ByValues,
         audience=Audience.ALL_ROLES,
         makes_trades=liquidates_at_once,

@@ -7,18 +7,28 @@ alone only if it starts none at once.
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from typing import Any, Final, NamedTuple
+from typing import Any, Final, NamedTuple, TypeAlias
 
 from replicated_exchange.oms.accounts.ledger import AccountState, Ledger, Position, Security
 from replicated_exchange.oms.accounts.limits import AccountType, clamped
 from replicated_exchange.oms.accounts.margin import MarginRules, Rates
-from replicated_exchange.oms.commands import Command, CommandKind
+from replicated_exchange.oms.commands import (
+    SetAccountMargin,
+    SetAccountTypes,
+    SetMarginRates,
+    SetMarginRules,
+    SetSecurities,
+)
 from replicated_exchange.oms.handlers import margin
 from replicated_exchange.oms.handlers.accounts import NOT_COUNTED, RefusedError, find
 from replicated_exchange.oms.operators.declaration import EFFECT, UNITS_OF_A_LOOK
 from replicated_exchange.oms.price import format_cents, format_due
 from replicated_exchange.oms.state.exchange_state import ExchangeState
 from replicated_exchange.oms.state.operator_tasks import Findings
+
+MarginChange: TypeAlias = (
+    SetAccountTypes | SetAccountMargin | SetMarginRules | SetMarginRates | SetSecurities
+)
 
 _ACCOUNTS_NAMED: Final = 5
 _MARGIN: Final = int(AccountType.MARGIN)
@@ -47,7 +57,7 @@ class Shortfalls(NamedTuple):
 
 
 def survey_margins(
-    state: ExchangeState, command: Command, findings: Findings, room: int
+    state: ExchangeState, command: MarginChange, findings: Findings, room: int
 ) -> tuple[Findings, int, bool]:
     """Nothing depends on the findings where one operator suffices."""
     if state.proposals.approvals == 1:
@@ -56,12 +66,12 @@ def survey_margins(
     return tuple(found), units, is_done
 
 
-def liquidates_at_once(state: ExchangeState, command: Command) -> bool:
+def liquidates_at_once(state: ExchangeState, command: MarginChange) -> bool:
     """Whether the exchange would close positions without further notice."""
     return Shortfalls(*state.findings).liquidated > 0
 
 
-def effect_lines(state: ExchangeState, command: Command) -> list[str] | None:
+def effect_lines(state: ExchangeState, command: MarginChange) -> list[str] | None:
     """A line for each of the first accounts that would lack margin, liquidations first."""
     found = Shortfalls(*state.findings)
     if not state.findings:
@@ -83,13 +93,13 @@ def effect_lines(state: ExchangeState, command: Command) -> list[str] | None:
 
 
 def _find_some(
-    state: ExchangeState, command: Command, found: Shortfalls, room: int
+    state: ExchangeState, command: MarginChange, found: Shortfalls, room: int
 ) -> tuple[Shortfalls, int, bool]:
     ledger = state.ledger
     if ledger is None:
         raise RefusedError(NOT_COUNTED)
     rules = ledger.margin_rules
-    if command[0] == CommandKind.SET_MARGIN_RULES:
+    if isinstance(command, SetMarginRules):
         rules = margin.checked_rules(state, command)
     accounts, is_concerned, rise_of = _concerned(state, ledger, rules, command)
     place, units, short = found.visited, 0, []
@@ -118,17 +128,17 @@ def _find_some(
 
 
 def _concerned(
-    state: ExchangeState, ledger: Ledger, rules: MarginRules, command: Command
+    state: ExchangeState, ledger: Ledger, rules: MarginRules, command: MarginChange
 ) -> tuple[Sequence[AccountState], Callable[[AccountState], bool], Callable[[Position], int]]:
     """The accounts to visit, whether the margin of one may rise, and the rise for a position."""
-    if command[0] == CommandKind.SET_ACCOUNT_TYPES:
-        types = dict(command[1])
+    if isinstance(command, SetAccountTypes):
+        types = dict(command.accounts)
         return (
             [find("account", name, ledger.accounts) for name in types],
             lambda account: types[account.name] == _MARGIN != account.account_type,
             lambda held: held.rates.maintenance(held.quantity, held.mark),
         )
-    if command[0] == CommandKind.SET_ACCOUNT_MARGIN:
+    if isinstance(command, SetAccountMargin):
         account, values = margin.checked_own_margin(state, command)
         return (
             [account],
@@ -136,7 +146,7 @@ def _concerned(
             lambda held: _rise(held, held.security.rates.with_own(values)),
         )
     own = {each.symbol: Rates.of(rules, *rates) for each, *rates in _own_rates(state, command)}
-    is_for_all = command[0] == CommandKind.SET_MARGIN_RULES
+    is_for_all = isinstance(command, SetMarginRules)
 
     def rise_of(held: Position) -> int:
         each = held.security
@@ -152,14 +162,14 @@ def _rise(held: Position, rates: Rates) -> int:
     return rates.maintenance(held.quantity, held.mark) - held.maintenance
 
 
-def _own_rates(state: ExchangeState, command: Command) -> list[tuple[Security, int, int, int]]:
+def _own_rates(state: ExchangeState, command: MarginChange) -> list[tuple[Security, int, int, int]]:
     """The instruments that a command names, with their long, initial and short rate after it."""
     assert state.ledger is not None, "nobody counts"
-    if command[0] == CommandKind.SET_MARGIN_RATES:
+    if isinstance(command, SetMarginRates):
         rows = margin.checked_rates(state, command)
         return [(each, each.rate_bps, initial, short) for each, initial, short in rows]
     changes = []
-    for symbol, _, rate_bps, *_ in command[1] if command[0] == CommandKind.SET_SECURITIES else ():
+    for symbol, _, rate_bps, *_ in command.securities if isinstance(command, SetSecurities) else ():
         each = find("instrument", symbol, state.ledger.securities)
         long_bps = each.rate_bps if rate_bps is None else rate_bps
         changes.append((each, long_bps, each.initial_bps, each.short_bps))

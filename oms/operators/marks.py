@@ -7,8 +7,13 @@ from typing import Final
 
 from replicated_exchange.oms.accounts.limits import HIGHEST_VALUE
 from replicated_exchange.oms.audience import Audience
-from replicated_exchange.oms.commands import Command, CommandKind, SetMark, SetPriceRules
-from replicated_exchange.oms.events import Event, EventKind
+from replicated_exchange.oms.commands import (
+    CommandKind,
+    SetMark,
+    SetMarkRules,
+    SetPriceRules,
+)
+from replicated_exchange.oms.events import Event, EventKind, MarkRulesSet, MarkSet, PriceRulesSet
 from replicated_exchange.oms.handlers.accounts import RefusedError, find
 from replicated_exchange.oms.operators.accounts import ledger_of
 from replicated_exchange.oms.operators.declaration import ByValues, OperatorCommand
@@ -18,7 +23,7 @@ from replicated_exchange.oms.operators.settings import (
     lower_is_safer,
     never_safer,
     options_text,
-    settings_at,
+    settings_of,
 )
 from replicated_exchange.oms.price import BASIS_POINTS, HIGHEST_PRICE, format_exactly, format_price
 from replicated_exchange.oms.state.exchange_state import ExchangeState
@@ -31,31 +36,30 @@ _FIELDS: Final = (Field("min_value", never_safer, format_exactly),)
 _PRICE_FIELDS: Final = (Field("quote_s"), Field("credit_step_bps", lower_is_safer))
 
 
-def _check(state: ExchangeState, command: Command) -> None:
-    _, min_value = command
+def _check(state: ExchangeState, command: SetMarkRules) -> None:
     ledger_of(state)
-    if not 0 <= min_value <= HIGHEST_VALUE:
+    if not 0 <= command.min_value <= HIGHEST_VALUE:
         raise RefusedError(
-            f"the minimum value {format_exactly(min_value)} is not between 0 and "
+            f"the minimum value {format_exactly(command.min_value)} is not between 0 and "
             f"{format_exactly(HIGHEST_VALUE)}: 0 lets every trade between two firms move a mark"
         )
 
 
-def _set_mark_rules(state: ExchangeState, command: Command) -> list[Event]:
+def _set_mark_rules(state: ExchangeState, command: SetMarkRules) -> list[Event]:
     _check(state, command)
-    _, state.mark_rules.min_value = command
-    return [(int(EventKind.MARK_RULES_SET), "", state.mark_rules.min_value)]
+    state.mark_rules.min_value = command.min_value
+    return [MarkRulesSet(EventKind.MARK_RULES_SET, "", state.mark_rules.min_value)]
 
 
-def _settings(state: ExchangeState, command: Command) -> Iterator[Setting]:
-    return settings_at((1,), "marks", _FIELDS, (state.mark_rules.min_value,))
+def _settings(state: ExchangeState, command: SetMarkRules) -> Iterator[Setting]:
+    return settings_of(("min_value",), "marks", _FIELDS, (state.mark_rules.min_value,))
 
 
-def _checked_price_rules(state: ExchangeState, command: Command) -> tuple[int, int]:
+def _checked_price_rules(state: ExchangeState, command: SetPriceRules) -> tuple[int, int]:
     ledger_of(state)
-    asked, rules = SetPriceRules(*command), state.mark_rules
-    quote_s = rules.quote_s if asked.quote_s is None else asked.quote_s
-    step_bps = rules.credit_step_bps if asked.credit_step_bps is None else asked.credit_step_bps
+    rules = state.mark_rules
+    quote_s = rules.quote_s if command.quote_s is None else command.quote_s
+    step_bps = rules.credit_step_bps if command.credit_step_bps is None else command.credit_step_bps
     if not 0 <= quote_s <= QUOTE_S_MAX:
         raise RefusedError(
             f"quotes cannot count for {quote_s} seconds: give 1 to {QUOTE_S_MAX}, or 0 to let "
@@ -69,51 +73,56 @@ def _checked_price_rules(state: ExchangeState, command: Command) -> tuple[int, i
     return quote_s, step_bps
 
 
-def _set_price_rules(state: ExchangeState, command: Command) -> list[Event]:
-    values = _checked_price_rules(state, command)
-    state.mark_rules.quote_s, state.mark_rules.credit_step_bps = values
-    return [(int(EventKind.PRICE_RULES_SET), "", *values)]
+def _set_price_rules(state: ExchangeState, command: SetPriceRules) -> list[Event]:
+    quote_s, credit_step_bps = _checked_price_rules(state, command)
+    state.mark_rules.quote_s = quote_s
+    state.mark_rules.credit_step_bps = credit_step_bps
+    return [PriceRulesSet(EventKind.PRICE_RULES_SET, "", quote_s, credit_step_bps)]
 
 
-def _price_settings(state: ExchangeState, command: Command) -> Iterator[Setting]:
-    rules = state.mark_rules
-    return settings_at((1,), "marks", _PRICE_FIELDS, (rules.quote_s, rules.credit_step_bps))
+def _price_settings(state: ExchangeState, command: SetPriceRules) -> Iterator[Setting]:
+    now = state.mark_rules.quote_s, state.mark_rules.credit_step_bps
+    return settings_of(("quote_s", "credit_step_bps"), "marks", _PRICE_FIELDS, now)
 
 
-def _check_mark(state: ExchangeState, command: Command) -> None:
-    _, symbol, price, force = SetMark(*command)
-    find("instrument", symbol, ledger_of(state).securities)
-    if not 0 < price <= HIGHEST_PRICE:
+def _price_text(command: SetPriceRules) -> str:
+    return "risk marks" + options_text(_PRICE_FIELDS, (command.quote_s, command.credit_step_bps))
+
+
+def _check_mark(state: ExchangeState, command: SetMark) -> None:
+    find("instrument", command.symbol, ledger_of(state).securities)
+    if not 0 < command.price <= HIGHEST_PRICE:
         raise RefusedError(f"a mark is above 0 and at most {format_price(HIGHEST_PRICE)}")
-    last = state.listings[symbol].auction_reference
-    if abs(price - last) * BASIS_POINTS > last * FAR_BPS and not force:
+    last = state.listings[command.symbol].auction_reference
+    if abs(command.price - last) * BASIS_POINTS > last * FAR_BPS and not command.force:
         raise RefusedError(
-            f"{format_price(price)} is more than {FAR_BPS // 100} % from the last price of "
-            f"{symbol}, {format_price(last)}. Check it, and add --force if it is right"
+            f"{format_price(command.price)} is more than {FAR_BPS // 100} % from the last price of "
+            f"{command.symbol}, {format_price(last)}. Check it, and add --force if it is right"
         )
 
 
-def _set_mark(state: ExchangeState, command: Command) -> list[Event]:
+def _set_mark(state: ExchangeState, command: SetMark) -> list[Event]:
     """The change is a result of the day, like any move of the mark."""
     _check_mark(state, command)
-    _, symbol, price, _ = SetMark(*command)
+    price = command.price
     ledger = ledger_of(state)
-    security, listing = ledger.securities[symbol], state.listings[symbol]
+    security, listing = ledger.securities[command.symbol], state.listings[command.symbol]
     listing.restart_mark(price)
     listing.replaced_close = listing.replaced_close or security.close
     ledger.keep_terms(security)
     security.mark, security.marked_ns = price, state.last_time_ns
     security.close = security.long_limit = security.short_limit = price
     restate_positions(state)
-    return [(int(EventKind.MARK_SET), "", symbol, price)]
+    return [MarkSet(EventKind.MARK_SET, "", command.symbol, price)]
 
 
-def _mark_text(symbol: str, price: int, force: bool = False) -> str:
-    return f"risk set-mark {symbol} {format_exactly(price)}{' --force' if force else ''}"
+def _mark_text(command: SetMark) -> str:
+    force = " --force" if command.force else ""
+    return f"risk set-mark {command.symbol} {format_exactly(command.price)}{force}"
 
 
-def _mark_rows(state: ExchangeState, command: Command) -> Iterator[str]:
-    symbol = command[1]
+def _mark_rows(state: ExchangeState, command: SetMark) -> Iterator[str]:
+    symbol = command.symbol
     if state.ledger is not None and (each := state.ledger.securities.get(symbol)):
         prices = state.listings[symbol].auction_reference, each.mark, each.long_value
         last, mark, long, short = map(format_price, (*prices, each.short_value))
@@ -124,7 +133,7 @@ COMMANDS: Final = (
     OperatorCommand(
         kind=CommandKind.SET_PRICE_RULES,
         handler=_set_price_rules,
-        text=lambda *values: "risk marks" + options_text(_PRICE_FIELDS, values),
+        text=_price_text,
         alone=ByValues,
         audience=Audience.ALL_ROLES,
         check=_checked_price_rules,
@@ -142,7 +151,7 @@ COMMANDS: Final = (
     OperatorCommand(
         kind=CommandKind.SET_MARK_RULES,
         handler=_set_mark_rules,
-        text=lambda *values: "risk marks" + options_text(_FIELDS, values),
+        text=lambda command: "risk marks" + options_text(_FIELDS, (command.min_value,)),
         alone=ByValues,
         audience=Audience.ALL_ROLES,
         check=_check,

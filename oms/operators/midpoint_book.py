@@ -7,8 +7,8 @@ from typing import Final
 
 from replicated_exchange.matching.midpoint_book import MidpointBook
 from replicated_exchange.oms.audience import Audience
-from replicated_exchange.oms.commands import Command, CommandKind
-from replicated_exchange.oms.events import CancelReason, Event, EventKind
+from replicated_exchange.oms.commands import CommandKind, SetMidpointBooks
+from replicated_exchange.oms.events import CancelReason, Event, EventKind, MidpointBookSet
 from replicated_exchange.oms.handlers.accounts import RefusedError, find
 from replicated_exchange.oms.operators.declaration import ByValues, OperatorCommand
 from replicated_exchange.oms.operators.settings import Field, Setting, row_settings, table_text
@@ -35,10 +35,9 @@ def _has_book(state: ExchangeState, symbol: str) -> bool:
     return find("instrument", symbol, state.listings).midpoint is not None
 
 
-def _changes(state: ExchangeState, command: Command) -> dict[str, bool]:
-    _, rows = command
+def _changes(state: ExchangeState, command: SetMidpointBooks) -> dict[str, bool]:
     changes = {}
-    for symbol, wanted in dict(rows).items():
+    for symbol, wanted in dict(command.books).items():
         if wanted not in (_has_book(state, symbol), None):
             changes[symbol] = bool(wanted)
         if wanted and has_rule(state.listings[symbol]):
@@ -49,10 +48,10 @@ def _changes(state: ExchangeState, command: Command) -> dict[str, bool]:
     return changes
 
 
-def _set_books(state: ExchangeState, command: Command) -> list[Event]:
+def _set_books(state: ExchangeState, command: SetMidpointBooks) -> list[Event]:
     events: list[Event] = []
     for symbol, has_book in _changes(state, command).items():
-        events.append((int(EventKind.MIDPOINT_BOOK_SET), "", symbol, has_book))
+        events.append(MidpointBookSet(EventKind.MIDPOINT_BOOK_SET, "", symbol, has_book))
         listing = state.listings[symbol]
         if listing.midpoint:
             events += submit_for(state, listing, _REMOVAL)
@@ -73,8 +72,10 @@ def _end(turn: StageRun) -> Stages:
     return ()
 
 
-def _settings(state: ExchangeState, command: Command) -> Iterator[Setting]:
-    return row_settings(command, "instrument", _FIELDS, lambda each: (_has_book(state, each),))
+def _settings(state: ExchangeState, command: SetMidpointBooks) -> Iterator[Setting]:
+    return row_settings(
+        command, "books", "instrument", _FIELDS, lambda each: (_has_book(state, each),)
+    )
 
 
 def _row_text(symbol: str, has_book: bool | None) -> str:
@@ -85,7 +86,7 @@ COMMANDS: Final = (
     OperatorCommand(
         kind=CommandKind.SET_MIDPOINT_BOOKS,
         handler=_set_books,
-        text=lambda rows: table_text("instruments change", rows, _row_text),
+        text=lambda command: table_text("instruments change", command.books, _row_text),
         alone=ByValues,
         audience=Audience.ALL_ROLES,
         check=_changes,

@@ -7,17 +7,20 @@ from __future__ import annotations
 
 from typing import Final
 
+from replicated_exchange.oms import commands as c
+from replicated_exchange.oms import wire
 from replicated_exchange.oms.accounts.limits import Scope
-from replicated_exchange.oms.commands import Command, ExecutedSide
 from replicated_exchange.oms.commands import CommandKind as Kind
+from replicated_exchange.oms.commands import ExecutedSide
 from replicated_exchange.oms.events.codes import DELISTING_REASON
 from replicated_exchange.oms.handlers.corporate_actions import terms_in
 from replicated_exchange.oms.state.exchange_state import ExchangeState
 from replicated_exchange.oms.state.operator_tasks import LedgerUse, Needs
+from replicated_exchange.oms.wire import Record
 
 _NONE, _SOME, _ALL = map(int, LedgerUse)
 _EVERY: Final = ("",)
-_SYMBOL_OF_SIDE: Final = ExecutedSide._fields.index("symbol")
+
 _BY_KIND: Final[dict[int, Needs]] = {
     Kind.END_DAY: Needs(_NONE, _EVERY, changes_market=True),
     Kind.SET_PROTECTION: Needs(_NONE, _EVERY, changes_market=True),
@@ -52,33 +55,39 @@ _BY_KIND: Final[dict[int, Needs]] = {
 }
 
 
-def needs_of(state: ExchangeState, command: Command) -> Needs:
-    """The needs of a command that has the right number of fields, and is otherwise unchecked."""
-    match command[0]:
-        case Kind.APPROVE_CHANGE:
-            proposal = state.proposals.find(command[1], state.last_time_ns)
-            return needs_of(state, proposal.command) if proposal and command[2] else Needs()
-        case Kind.APPLY_CORPORATE_ACTION | Kind.SPLIT_SHARES | Kind.CONVERT_SHARES:
+def needs_of(state: ExchangeState, command: Record) -> Needs:
+    """The needs of a command whose values are still unchecked."""
+    fills = state.venue_fills
+    match command:
+        case c.ApproveChange() if command.is_approved:
+            proposal = state.proposals.find(command.number, state.last_time_ns)
+            return needs_of(state, wire.read_command(proposal.command)) if proposal else Needs()
+        case c.ApplyCorporateAction() | c.SplitShares() | c.ConvertShares():
             terms, _ = terms_in(command)
             return Needs(_ALL, tuple(filter(None, (terms.symbol, terms.into))))
-        case Kind.CORRECT_DIVIDEND:
-            return Needs(_ALL, (command[1],))
-        case Kind.EXERCISE_RIGHTS:
-            rights = state.recent_actions.rights.get(command[2])
-            return Needs(_SOME, (command[2], rights.symbol) if rights else ())
-        case Kind.BUST_TRADES:
-            return Needs(_ALL, tuple(dict.fromkeys(side[_SYMBOL_OF_SIDE] for side in command[1])))
-        case Kind.CORRECT_FILL if fill := state.venue_fills.by_number.get(command[1]):
-            return Needs(_ALL, (state.venue_fills.children[fill.child_id].symbol,))
-        case Kind.RESOLVE_CHILD if filled := state.venue_fills.children.get(command[1]):
-            return Needs(_ALL, (filled.symbol,))  # it may bust fills
-        case Kind.ADJUST_CASH:  # a deposit may end a call, and fits in anywhere
-            return Needs(_NONE if command[2] > 0 else _SOME)
-        case Kind.CHANGE_INSTRUMENTS | Kind.SET_ACCESS_RULES | Kind.SET_MIDPOINT_BOOKS:
-            return Needs(_NONE, tuple(row[0] for row in command[1]))
-        case Kind.SET_TRADING_STATE | Kind.RESUME_TRADING:
-            delists = command[-1] == DELISTING_REASON
-            return Needs(_ALL if delists else _NONE, (command[1],), changes_market=not delists)
-        case Kind.SET_STATUS if command[1] == Scope.EVERYBODY and command[3] in state.ended:
-            return Needs(_ALL, (command[3],))  # it may list the instrument again
-    return _BY_KIND.get(command[0], Needs())
+        case c.CorrectDividend():
+            return Needs(_ALL, (command.symbol,))
+        case c.ExerciseRights():
+            rights = state.recent_actions.rights.get(command.symbol)
+            return Needs(_SOME, (command.symbol, rights.symbol) if rights else ())
+        case c.BustTrades():
+            symbols = (ExecutedSide(*side).symbol for side in command.sides)
+            return Needs(_ALL, tuple(dict.fromkeys(symbols)))
+        case c.CorrectFill() if fill := fills.by_number.get(command.fill_number):
+            return Needs(_ALL, (fills.children[fill.child_id].symbol,))
+        case c.ResolveChild() if child := fills.children.get(command.child_id):
+            return Needs(_ALL, (child.symbol,))  # it may bust fills
+        case c.AdjustCash():  # a deposit may end a call, and fits in anywhere
+            return Needs(_NONE if command.amount > 0 else _SOME)
+        case c.ChangeInstruments():
+            return Needs(_NONE, tuple(symbol for symbol, *_ in command.instruments))
+        case c.SetAccessRules():
+            return Needs(_NONE, tuple(symbol for symbol, *_ in command.rules))
+        case c.SetMidpointBooks():
+            return Needs(_NONE, tuple(symbol for symbol, _ in command.books))
+        case c.SetTradingState() | c.ResumeTrading():
+            delists = command.reason == DELISTING_REASON
+            return Needs(_ALL if delists else _NONE, (command.symbol,), changes_market=not delists)
+        case c.SetStatus(scope=Scope.EVERYBODY, symbol=symbol) if symbol in state.ended:
+            return Needs(_ALL, (symbol,))  # it may list the instrument again
+    return _BY_KIND.get(command.kind, Needs())

@@ -7,11 +7,13 @@ from enum import StrEnum
 from itertools import islice
 from typing import Final, NamedTuple
 
+from replicated_exchange.oms import wire
 from replicated_exchange.oms.commands import Command
 from replicated_exchange.oms.events import (
     AccountMoved,
     BustRefusal,
     BustRefused,
+    CancelPending,
     CancelReason,
     ChangeEnded,
     ChangeEnding,
@@ -19,8 +21,11 @@ from replicated_exchange.oms.events import (
     CommandRefused,
     Event,
     EventKind,
+    ExecutionBusted,
     OpeningHeld,
     OperatorActed,
+    OrderCanceled,
+    OrderReduced,
     TaskProgressed,
     TradeBusted,
 )
@@ -76,7 +81,8 @@ def answer_to(command: Command, operator: str, reason: str, events: list[Event])
     start = _start_of(command, operator, reason, events)
     if start is None:
         return events  # the nodes of release 0.1 record no operator
-    starts = _TASK_PROGRESSED, "", task_in(islice(events, start, None)), TaskStage.STARTS
+    task = task_in(islice(events, start, None))
+    starts = TaskProgressed(EventKind.TASK_PROGRESSED, "", task, TaskStage.STARTS)
     own, is_own = [events[start]], True
     for event in islice(events, start + 1, None):
         if event[0] in _BOUNDS:
@@ -88,7 +94,7 @@ def answer_to(command: Command, operator: str, reason: str, events: list[Event])
 
 def _start_of(command: Command, operator: str, reason: str, events: list[Event]) -> int | None:
     starts = [at for at, event in enumerate(events) if event[0] == EventKind.OPERATOR_ACTED]
-    own = [at for at in starts if _records(OperatorActed(*events[at]), command, operator, reason)]
+    own = [at for at in starts if _records(events[at], command, operator, reason)]
     return own[-1] if own else None
 
 
@@ -96,7 +102,7 @@ def task_in(events: Iterable[Event]) -> int:
     """The number of the task that a command has become, or 0. `events` start with its own."""
     for place, event in enumerate(events):
         if event[0] == _TASK_PROGRESSED:
-            progress = TaskProgressed(*event)
+            progress = wire.read(TaskProgressed, event)
             return progress.number if progress.stage == TaskStage.CONTINUES else 0
         if place and event[0] == EventKind.OPERATOR_ACTED:
             break
@@ -117,21 +123,18 @@ class TaskWatch:
             start = _start_of(next(self._commands), *self._author, events)
             self._task = 0 if start is None else task_in(islice(events, start, None))
             self._read = 0
-        ended = _TASK_PROGRESSED, "", self._task, TaskStage.ENDED
-        if any(tuple(each) == ended for each in events[self._read :] if each[0] == ended[0]):
+        ended = TaskProgressed(EventKind.TASK_PROGRESSED, "", self._task, TaskStage.ENDED)
+        if any(tuple(each) == ended for each in events[self._read :] if each[0] == ended.kind):
             self._task = 0
         self._read = len(events)
         return self._task > 0
 
 
-def _records(acted: OperatorActed, command: Command, operator: str, reason: str) -> bool:
-    """The record has the length of a table in place of the table."""
-    if (acted.operator, acted.reason, len(acted.command)) != (operator, reason, len(command)):
-        return False
-    return all(
-        kept == given or (isinstance(given, tuple) and kept == len(given))
-        for kept, given in zip(acted.command, command, strict=True)
-    )
+def _records(event: Event, command: Command, operator: str, reason: str) -> bool:
+    """Whether an OperatorActed is the record of this command."""
+    acted = wire.read(OperatorActed, event)
+    is_of_author = (acted.operator, acted.reason) == (operator, reason)
+    return is_of_author and wire.is_summary_of(acted.command, command)
 
 
 def result_of(events: Iterable[Event]) -> Result:
@@ -145,12 +148,12 @@ def result_of(events: Iterable[Event]) -> Result:
     for event in events:
         match event[0]:
             case EventKind.COMMAND_REFUSED:
-                outcome, problem = Outcome.REFUSED, CommandRefused(*event).problem
+                outcome, problem = Outcome.REFUSED, wire.read(CommandRefused, event).problem
             case EventKind.CHANGE_PROPOSED:
-                proposed = ChangeProposed(*event)
+                proposed = wire.read(ChangeProposed, event)
                 outcome, change, proposed_by = Outcome.PROPOSED, proposed.number, proposed.operator
             case EventKind.CHANGE_ENDED:
-                ended = ChangeEnded(*event)
+                ended = wire.read(ChangeEnded, event)
                 if ended.ending == ChangeEnding.OVERTAKEN:
                     notes.append(_overtaken_text(ended))
                     continue
@@ -158,12 +161,12 @@ def result_of(events: Iterable[Event]) -> Result:
                 if ended.ending in (ChangeEnding.REJECTED, ChangeEnding.WITHDRAWN):
                     outcome = Outcome[ChangeEnding(ended.ending).name]
             case EventKind.OPENING_HELD:
-                held = OpeningHeld(*event)
+                held = wire.read(OpeningHeld, event)
                 notes.append(held_text(held.symbol, held.number))
             case EventKind.BUST_REFUSED:
-                not_busted.append(BustRefused(*event))
+                not_busted.append(wire.read(BustRefused, event))
             case EventKind.TRADE_BUSTED:
-                busted.append(TradeBusted(*event).match_number)
+                busted.append(wire.read(TradeBusted, event).match_number)
     if not_busted:
         outcome = Outcome.IN_PART if busted else Outcome.REFUSED
         problem = _not_busted_text(not_busted)
@@ -181,7 +184,7 @@ def _consequences(events: Sequence[Event], *, is_approval: bool) -> Iterator[str
         if place and event[0] == EventKind.OPERATOR_ACTED:
             return  # the next command of the same log entry
         if event[0] == EventKind.ACCOUNT_MOVED:
-            yield from move_lines(AccountMoved(*event)) if is_approval else ()
+            yield from move_lines(wire.read(AccountMoved, event)) if is_approval else ()
             return
         if event[0] == EventKind.LIMITS_SET:
             if breach := breach_in(events[place:]):
@@ -212,13 +215,17 @@ def _busted_text(numbers: list[int]) -> str:
 
 def _exits_texts(events: Sequence[Event]) -> Iterator[str]:
     """A sentence about the exits that have followed their busted entries or their positions."""
-    busted = {decode(each).order_id for each in events if each[0] == EventKind.EXECUTION_BUSTED}
+    busts = (each for each in events if each[0] == EventKind.EXECUTION_BUSTED)
+    busted = {wire.read(ExecutionBusted, each).order_id for each in busts}
     changed = (decode(each) for each in events if each[0] in _LOWERINGS)
     exits = {
         each.order_id
         for each in changed
-        if (each.link and Link(*each.link).first_order_id in busted)
-        or each.reason == CancelReason.POSITION_REDUCED
+        if isinstance(each, OrderReduced | OrderCanceled | CancelPending)
+        and (
+            (each.link and Link(*each.link).first_order_id in busted)
+            or each.reason == CancelReason.POSITION_REDUCED
+        )
     }
     if numbers := sorted(exits - busted):
         more = f" and {len(numbers) - _BUSTS_NAMED:,} more" if len(numbers) > _BUSTS_NAMED else ""

@@ -3,28 +3,53 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import Final
+from typing import Final, TypeAlias
 
 from replicated_exchange.oms.accounts.limits import HIGHEST_VALUE
 from replicated_exchange.oms.audience import Audience
-from replicated_exchange.oms.commands import Command, CommandKind
+from replicated_exchange.oms.commands import (
+    Command,
+    CommandKind,
+    FullAdjustCash,
+    FullAdjustPositions,
+    FullTransferAssets,
+    SetPaymentLimit,
+)
 from replicated_exchange.oms.events import Event
 from replicated_exchange.oms.handlers.accounts import RefusedError
 from replicated_exchange.oms.operators.declaration import WARNING, ByValues, OperatorCommand
-from replicated_exchange.oms.operators.settings import Field, lower_limit_is_safer, settings_at
+from replicated_exchange.oms.operators.settings import (
+    Field,
+    Place,
+    Setting,
+    lower_limit_is_safer,
+)
 from replicated_exchange.oms.price import format_exactly, money_text
 from replicated_exchange.oms.state.exchange_state import ExchangeState
-from replicated_exchange.oms.trading.payments import payment_in, reference_in, warnings_about
+from replicated_exchange.oms.trading.payments import (
+    has_same_reference,
+    payment_in,
+    warnings_about,
+)
+from replicated_exchange.oms.wire import Record
+
+Payment: TypeAlias = FullAdjustCash | FullAdjustPositions | FullTransferAssets
 
 _LIMIT: Final = Field("limit", lower_limit_is_safer, format_exactly)
 
 
-def guards_text(reference: str = "", force: bool = False) -> str:
-    return (f" --reference {reference!r}" if reference else "") + " --force" * bool(force)
+def guards_text(command: Payment) -> str:
+    reference = f" --reference {command.reference!r}" if command.reference else ""
+    return reference + " --force" * bool(command.force)
 
 
-def has_reference(command: Command) -> bool:
-    return bool(reference_in(command))
+def has_reference(command: Payment) -> bool:
+    return bool(command.reference)
+
+
+def has_reference_of(done: Payment, waiting: Record) -> bool:
+    """Whether a proposal would book the reference of a payment a second time."""
+    return isinstance(waiting, Payment) and has_same_reference(done, waiting)
 
 
 def warning_rows(state: ExchangeState, command: Command) -> Iterator[str]:
@@ -32,25 +57,29 @@ def warning_rows(state: ExchangeState, command: Command) -> Iterator[str]:
         yield from (WARNING + each for each in warnings_about(state, payment, command))
 
 
-def _check_limit(state: ExchangeState, command: Command) -> None:
-    if not 0 <= command[1] <= HIGHEST_VALUE:
+def _check_limit(state: ExchangeState, command: SetPaymentLimit) -> None:
+    if not 0 <= command.limit <= HIGHEST_VALUE:
         highest = format_exactly(HIGHEST_VALUE)
         raise RefusedError(f"the limit of a payment is at most {highest}, and 0 removes it")
 
 
-def _set_limit(state: ExchangeState, command: Command) -> list[Event]:
-    _, state.payments.limit = command
+def _set_limit(state: ExchangeState, command: SetPaymentLimit) -> list[Event]:
+    state.payments.limit = command.limit
     return []
+
+
+def _settings(state: ExchangeState, command: SetPaymentLimit) -> Iterator[Setting]:
+    yield Setting(Place("limit"), "payments", _LIMIT, state.payments.limit)
 
 
 COMMANDS: Final = (
     OperatorCommand(
         kind=CommandKind.SET_PAYMENT_LIMIT,
         handler=_set_limit,
-        text=lambda limit: f"accounts payment-limit {money_text(limit)}",
+        text=lambda command: f"accounts payment-limit {money_text(command.limit)}",
         alone=ByValues,
         audience=Audience.ALL_ROLES,
         check=_check_limit,
-        settings=lambda state, _: settings_at((1,), "payments", [_LIMIT], [state.payments.limit]),
+        settings=_settings,
     ),
 )

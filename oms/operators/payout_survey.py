@@ -9,14 +9,25 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Iterator
-from typing import Final, NamedTuple
+from typing import Final, NamedTuple, TypeAlias
 
 from replicated_exchange.oms.accounts.corporate_action_entitlements import CASH_PER_UNIT
 from replicated_exchange.oms.accounts.ledger import AccountState, Ledger
 from replicated_exchange.oms.accounts.limits import HIGHEST_VALUE, AccountType
-from replicated_exchange.oms.commands import Command, CommandKind
+from replicated_exchange.oms.commands import (
+    AdjustCash,
+    AdjustPositions,
+    ExerciseRights,
+    FullAdjustCash,
+    FullAdjustPositions,
+    FullTransferAssets,
+    ReverseBooking,
+    SellOut,
+    TransferAssets,
+)
 from replicated_exchange.oms.handlers.accounts import refuse_if
 from replicated_exchange.oms.handlers.bookings import halves_of
+from replicated_exchange.oms.operators.declaration import C
 from replicated_exchange.oms.price import format_amount, format_due, format_exactly
 from replicated_exchange.oms.state.exchange_state import ExchangeState
 from replicated_exchange.oms.state.operator_tasks import Findings
@@ -26,6 +37,10 @@ from replicated_exchange.oms.trading.credit_old_rules import surplus
 from replicated_exchange.oms.trading.partition_cash import may_decide, standing_of
 from replicated_exchange.oms.trading.partition_cash_shortfall import free_cash
 from replicated_exchange.oms.trading.payments import refusal_by_reference
+
+_MayPayOut: TypeAlias = (
+    FullAdjustCash | FullTransferAssets | FullAdjustPositions | ReverseBooking | ExerciseRights
+)
 
 _UNITS: Final = 20
 _ASKED: Final = ("asked",)
@@ -37,25 +52,27 @@ class _Payout(NamedTuple):
     value: int  # with the shares, at their marks
 
 
-def _leaving(state: ExchangeState, command: Command) -> Iterator[tuple[str, str, int]]:
+def _leaving(state: ExchangeState, command: _MayPayOut) -> Iterator[tuple[str, str, int]]:
     """Yield (account, symbol or "" for cash, amount) for all that a command may take out."""
     match command:
-        case CommandKind.ADJUST_CASH, name, amount, *_:
-            yield name, "", -amount
-        case CommandKind.TRANSFER_ASSETS, name, _, amount, symbol, quantity, *_:
-            yield name, symbol, quantity if symbol else amount
-        case CommandKind.ADJUST_POSITIONS, rows, *_:
-            yield from ((name, symbol, -quantity) for name, symbol, quantity, _ in rows)
-        case CommandKind.REVERSE_BOOKING, number, force if not force:
-            for half in halves_of(state, number):
+        case AdjustCash():
+            yield command.account, "", -command.amount
+        case TransferAssets():
+            moved = command.quantity if command.symbol else command.amount
+            yield command.source, command.symbol, moved
+        case AdjustPositions():
+            for name, symbol, quantity, _ in command.positions:
+                yield name, symbol, -quantity
+        case ReverseBooking() if not command.force:
+            for half in halves_of(state, command.number):
                 yield half.account, half.symbol, half.quantity or half.amount
-        case CommandKind.EXERCISE_RIGHTS, name, symbol, quantity:
-            if rights := state.recent_actions.rights.get(symbol):
-                shares = quantity // rights.old_shares * rights.new_shares
-                yield name, "", -(-shares * rights.price // CASH_PER_UNIT)
+        case ExerciseRights():
+            if rights := state.recent_actions.rights.get(command.symbol):
+                shares = command.quantity // rights.old_shares * rights.new_shares
+                yield command.account, "", -(-shares * rights.price // CASH_PER_UNIT)
 
 
-def _payouts(state: ExchangeState, ledger: Ledger, command: Command) -> list[_Payout]:
+def _payouts(state: ExchangeState, ledger: Ledger, command: _MayPayOut) -> list[_Payout]:
     cash, values = Counter[str](), Counter[str]()
     for name, symbol, amount in _leaving(state, command):
         if amount > 0 and name in state.accounts and (not symbol or symbol in ledger.securities):
@@ -68,7 +85,7 @@ def _payouts(state: ExchangeState, ledger: Ledger, command: Command) -> list[_Pa
 
 
 def survey_payouts(
-    state: ExchangeState, command: Command, findings: Findings, room: int
+    state: ExchangeState, command: _MayPayOut, findings: Findings, room: int
 ) -> tuple[Findings, int, bool]:
     """The findings of a complete survey are () or the refusal."""
     partitions, wants = state.partitions, state.partitions.wants[Purpose.PAYOUT]
@@ -146,10 +163,10 @@ def _refusal_by_old_rules(state: ExchangeState, payout: _Payout, standings: list
 
 
 def survey_sell_out(
-    state: ExchangeState, command: Command, findings: Findings, room: int
+    state: ExchangeState, command: SellOut, findings: Findings, room: int
 ) -> tuple[Findings, int, bool]:
     """The debtor may have paid in another partition. A block of payouts does not matter here."""
-    partitions, name = state.partitions, command[1]
+    partitions, name = state.partitions, command.account
     wants = partitions.wants[Purpose.PAYOUT]
     if not state.is_divided or state.ledger is None or name not in state.accounts:
         return (), 0, True
@@ -174,11 +191,11 @@ def survey_sell_out(
 
 
 def after_survey(
-    check: Callable[[ExchangeState, Command], object],
-) -> Callable[[ExchangeState, Command], object]:
+    check: Callable[[ExchangeState, C], object],
+) -> Callable[[ExchangeState, C], object]:
     """The check of a command that one of these surveys has preceded."""
 
-    def check_both(state: ExchangeState, command: Command) -> object:
+    def check_both(state: ExchangeState, command: C) -> object:
         refuse_if(next(iter(state.findings), ""))
         return check(state, command)
 

@@ -7,18 +7,26 @@ added the user has seen. That user therefore counts as the same person as that o
 
 from __future__ import annotations
 
-from typing import Final
+from typing import TypeAlias
 
-from replicated_exchange.oms.commands import Command, CommandKind
+from replicated_exchange.oms.commands import (
+    AddUser,
+    GrantRole,
+    LinkUser,
+    RevokeUser,
+    SetPassword,
+    SetUserRole,
+)
 from replicated_exchange.oms.events.users import TO_OPERATIONS_PAGES
 from replicated_exchange.oms.handlers.accounts import RefusedError
 from replicated_exchange.oms.state.approvals import OPERATOR_ROLE, Proposal
 from replicated_exchange.oms.state.exchange_state import ExchangeState
 from replicated_exchange.oms.state.users import STAFF_ROLES
+from replicated_exchange.oms.wire import Record
 
-_NEW_LOGINS: Final = (CommandKind.SET_PASSWORD, CommandKind.LINK_USER)
+_NewLogin: TypeAlias = SetPassword | LinkUser
 """The operator who chooses a provider's subject for a user could choose his or her own."""
-_DISMISSALS: Final = (CommandKind.REVOKE_USER, CommandKind.SET_USER_ROLE)
+_Dismissal: TypeAlias = RevokeUser | SetUserRole
 
 
 def author(state: ExchangeState) -> Proposal:
@@ -61,12 +69,12 @@ def check_second(state: ExchangeState, number: int, proposal: Proposal) -> None:
             )
 
 
-def check_own_name(state: ExchangeState, command: Command) -> None:
+def check_own_name(state: ExchangeState, command: Record) -> None:
     """Raise RefusedError for the password of a user of the page who has the name of another's
     certificate."""
-    if _has_password_of_operator(state, command):
-        name = command[1]
-        deed = "add this user" if command[0] == CommandKind.ADD_USER else "set it"
+    if isinstance(command, AddUser | _NewLogin) and _has_password_of_operator(state, command):
+        name = command.name
+        deed = "add this user" if isinstance(command, AddUser) else "set it"
         if name in state.roles and name != state.operator:
             raise RefusedError(
                 f"{name} is the name of a certificate, and {state.operator} would know the "
@@ -74,12 +82,12 @@ def check_own_name(state: ExchangeState, command: Command) -> None:
             )
 
 
-def check_promotion(state: ExchangeState, command: Command) -> None:
+def check_promotion(state: ExchangeState, command: SetUserRole) -> None:
     """Raise RefusedError if a SetUserRole would let a viewer act whose password an unknown operator
     has seen, or who has the name of another's certificate."""
-    _, name, role, *_ = command
+    name = command.name
     user, holder = state.users.get(name), state.proposals.holders.get(name)
-    if user is None or user.role in STAFF_ROLES or role not in STAFF_ROLES:
+    if user is None or user.role in STAFF_ROLES or command.role not in STAFF_ROLES:
         return
     if state.certificate and holder is None:
         raise RefusedError(
@@ -93,41 +101,41 @@ def check_promotion(state: ExchangeState, command: Command) -> None:
         )
 
 
-def note_holder(state: ExchangeState, command: Command, author: Proposal) -> None:
+def note_holder(state: ExchangeState, command: Record, author: Proposal) -> None:
     """Record who has seen the password of a user of the page. Without a certificate the name of
     that person is only a claim, and is not recorded."""
-    if command[0] in (CommandKind.ADD_USER, *_NEW_LOGINS):
-        state.proposals.holders.pop(command[1], None)
-        user = state.users.get(command[1])
+    if isinstance(command, AddUser | _NewLogin):
+        state.proposals.holders.pop(command.name, None)
+        user = state.users.get(command.name)
         is_of_page = user is not None and user.owner == TO_OPERATIONS_PAGES
         may_act = is_of_page and state.rules.knows_who_added_viewers
         if (may_act or _has_password_of_operator(state, command)) and author.certificate:
-            state.proposals.holders[command[1]] = author.operator
+            state.proposals.holders[command.name] = author.operator
 
 
-def _has_password_of_operator(state: ExchangeState, command: Command) -> bool:
-    if command[0] in _NEW_LOGINS:
-        user = state.users.get(command[1])
-        return user is not None and user.role in STAFF_ROLES
-    return bool(command[0] == CommandKind.ADD_USER and command[3] in STAFF_ROLES)
+def _has_password_of_operator(state: ExchangeState, command: AddUser | _NewLogin) -> bool:
+    if isinstance(command, AddUser):
+        return command.role in STAFF_ROLES
+    user = state.users.get(command.name)
+    return user is not None and user.role in STAFF_ROLES
 
 
-def dismissed_by(state: ExchangeState, command: Command) -> str | None:
+def dismissed_by(state: ExchangeState, command: Record) -> str | None:
     """Return the name that a command would leave without the role of an operator, if any. A trader
     may have the name of an operator's certificate, and is another party."""
-    if command[0] == CommandKind.GRANT_ROLE and command[2] not in (None, OPERATOR_ROLE):
-        return str(command[1])
-    user = state.users.get(command[1]) if command[0] in _DISMISSALS else None
+    if isinstance(command, GrantRole) and command.role not in (None, OPERATOR_ROLE):
+        return command.name
+    user = state.users.get(command.name) if isinstance(command, _Dismissal) else None
     return user.name if user is not None and user.role in STAFF_ROLES else None
 
 
-def proposals_revoked_by(state: ExchangeState, command: Command) -> set[int]:
+def proposals_revoked_by(state: ExchangeState, command: Record) -> set[int]:
     """Return the numbers of the proposals whose author a command would revoke. A user of the page
     is not the author of those that the certificate of the same name has made."""
     name = dismissed_by(state, command)
     if name is None:
         return set()
-    is_user = command[0] in _DISMISSALS
+    is_user = isinstance(command, _Dismissal)
     return {
         number
         for number, each in state.proposals.waiting.items()

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from replicated_exchange.oms.audience import Audience
-from replicated_exchange.oms.commands import Command, CommandKind
+from replicated_exchange.oms.commands import CommandKind, EndQuarantine
 from replicated_exchange.oms.events import Event
 from replicated_exchange.oms.handlers.accounts import RefusedError
 from replicated_exchange.oms.operators.declaration import OperatorCommand
@@ -13,12 +13,12 @@ from replicated_exchange.oms.state.exchange_state import ExchangeState
 from replicated_exchange.oms.state.quarantine import Quarantine
 
 
-def _check(state: ExchangeState, command: Command) -> None:
+def _check(state: ExchangeState, command: EndQuarantine) -> None:
     if not state.quarantine.groups:
         raise RefusedError("no command is quarantined, so nothing needs to be done")
 
 
-def _end(state: ExchangeState, command: Command) -> list[Event]:
+def _end(state: ExchangeState, command: EndQuarantine) -> list[Event]:
     state.quarantine = Quarantine()
     return []
 
@@ -27,7 +27,7 @@ COMMANDS: Final = (
     OperatorCommand(
         kind=CommandKind.END_QUARANTINE,
         handler=_end,
-        text=lambda: "recovery end-quarantine",
+        text=lambda command: "recovery end-quarantine",
         alone=False,
         audience=Audience.ALL_ROLES,
         check=_check,

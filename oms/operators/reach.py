@@ -4,13 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator
 from enum import StrEnum
-from typing import Any, Final
+from typing import Any, Final, TypeAlias
 
 from replicated_exchange.oms import commands as c
+from replicated_exchange.oms import wire
 from replicated_exchange.oms.accounts.limits import Scope, Status
 from replicated_exchange.oms.accounts.statuses import Party
 from replicated_exchange.oms.commands import HOME, Command, CommandKind, ExecutedSide
-from replicated_exchange.oms.events import Event, EventKind, TradingState
+from replicated_exchange.oms.events import Event, EventKind, SettlementOrdered, TradingState
 from replicated_exchange.oms.handlers.accounts import RefusedError
 from replicated_exchange.oms.operators.confirmations import CONFIRMING
 from replicated_exchange.oms.state.customers_idle import if_awake
@@ -25,6 +26,7 @@ from replicated_exchange.oms.state.partitions import (
     halt_name,
 )
 from replicated_exchange.oms.trading.partition_cash import book_unbooked
+from replicated_exchange.oms.wire import Record
 
 RESUMED: Final = 0
 LEVELS: Final[dict[int, int]] = {int(each): 1 + each for each in TradingState} | {
@@ -85,19 +87,35 @@ REACHES: Final[dict[int, Reach]] = {
 }
 """By kind, for a command that names no instrument. One that does is local."""
 
-_TABLES: Final[dict[int, dict[int, int]]] = {
-    CommandKind.ADJUST_POSITIONS: {1: 1},
-    CommandKind.BUST_TRADES: {1: ExecutedSide._fields.index("symbol"), 2: 0},
-    CommandKind.SET_CLEARING_RULES: {1: 0, 5: 0},
-    CommandKind.SET_PROTECTION: {2: 0},
-    CommandKind.ADD_REFERENCE_DATA: {1: 0},
-    CommandKind.CHANGE_INSTRUMENTS: {1: 0},
-    CommandKind.SET_ACCESS_RULES: {1: 0},
-    CommandKind.SET_MIDPOINT_BOOKS: {1: 0},
-    CommandKind.SET_MARGIN_RATES: {1: 0},
-    CommandKind.SET_SECURITIES: {1: 0},
+_Row: TypeAlias = tuple[Any, ...]
+
+
+def _first_column(row: _Row) -> str:
+    return str(row[0])
+
+
+def _symbol_of_position(row: tuple[str, str, int, int]) -> str:
+    _account, symbol, _quantity, _cost = row
+    return symbol
+
+
+def _symbol_of_side(row: _Row) -> str:
+    return ExecutedSide(*row).symbol
+
+
+_TABLES: Final[dict[int, dict[str, Callable[[_Row], str]]]] = {
+    CommandKind.ADJUST_POSITIONS: {"positions": _symbol_of_position},
+    CommandKind.BUST_TRADES: {"sides": _symbol_of_side, "prices": _first_column},
+    CommandKind.SET_CLEARING_RULES: {"cycles": _first_column, "penalty_rates": _first_column},
+    CommandKind.SET_PROTECTION: {"instruments": _first_column},
+    CommandKind.ADD_REFERENCE_DATA: {"instruments": _first_column},
+    CommandKind.CHANGE_INSTRUMENTS: {"instruments": _first_column},
+    CommandKind.SET_ACCESS_RULES: {"rules": _first_column},
+    CommandKind.SET_MIDPOINT_BOOKS: {"books": _first_column},
+    CommandKind.SET_MARGIN_RATES: {"rates": _first_column},
+    CommandKind.SET_SECURITIES: {"securities": _first_column},
 }
-"""By kind: the fields that are tables about instruments, each with the column of the symbol."""
+"""By kind: the fields that are tables about instruments, each with the reader of a row's symbol."""
 _PARTLY_COMMON: Final = (CommandKind.SET_CLEARING_RULES, CommandKind.ADD_REFERENCE_DATA)
 _ACTIONS: Final = (CommandKind.END_DAY, CommandKind.POSTPONE_PHASES, CommandKind.SETTLE)
 _CHANGES_OF_STATE: Final = (
@@ -105,42 +123,43 @@ _CHANGES_OF_STATE: Final = (
     CommandKind.RESUME_TRADING,
     CommandKind.END_DAY,
 )
-_STATUSES: Final = (CommandKind.SET_STATUS, CommandKind.SET_STATUS_AS_FIRM)
-
-
-def _fields_of(command: Command) -> dict[str, Any]:
-    names = getattr(c, CommandKind(command[0]).name.title().replace("_", ""))._fields
-    return dict(zip(names, command, strict=False))
 
 
 def symbols_in(command: Command) -> list[str]:
     """The instruments that an operator's command names."""
-    fields, tables = _fields_of(command), _TABLES.get(command[0], {})
-    in_rows = [row[column] for place, column in tables.items() for row in command[place]]
-    if command[0] == CommandKind.SET_IDENTIFIERS:
-        in_rows = [name for scope, name, *_ in command[2] if scope == "instrument"]
-    return [each for each in (*map(fields.get, ("symbol", "into", "asset")), *in_rows) if each]
+    record = wire.read_command(command)
+    symbols = [getattr(record, name, "") for name in ("symbol", "into", "asset")]
+    for table, symbol_of in _TABLES.get(record.kind, {}).items():
+        symbols += map(symbol_of, getattr(record, table))
+    if isinstance(record, c.SetIdentifiers):
+        symbols += [name for scope, name, *_ in record.rows if scope == "instrument"]
+    return [each for each in symbols if each]
 
 
 def _with_rows(command: Command, keeps: Callable[[str], bool]) -> Command:
-    fields = list(command)
-    for place, column in _TABLES[command[0]].items():
-        fields[place] = tuple(row for row in command[place] if keeps(row[column]))
-    return tuple(fields)
+    """The command with only those rows about instruments whose symbol passes `keeps`."""
+    record = wire.read_command(command)
+    tables = {
+        table: tuple(row for row in getattr(record, table) if keeps(symbol_of(row)))
+        for table, symbol_of in _TABLES[record.kind].items()
+    }
+    return wire.replaced(command, tables)
 
 
 def _only_instruments(command: Command) -> Command:
     """A command of _PARTLY_COMMON without its common fields."""
-    if command[0] == CommandKind.ADD_REFERENCE_DATA:
-        return *command[:2], (), ()
-    return c.SetClearingRules(command[0], command[1], penalty_rates=command[5])
+    record = wire.read_command(command)
+    if isinstance(record, c.AddReferenceData):
+        return c.AddReferenceData(record.kind, record.instruments, accounts=(), sessions=())
+    assert isinstance(record, c.SetClearingRules), f"{record} has no common fields"
+    return c.SetClearingRules(record.kind, record.cycles, penalty_rates=record.penalty_rates)
 
 
 def _has_common_fields(command: Command) -> bool:
-    rest = _with_rows(command, lambda symbol: not symbol)[1:]
+    common = _with_rows(command, lambda symbol: not symbol)
     if command[0] == CommandKind.ADD_REFERENCE_DATA:
-        return any(rest)
-    return rest != c.SetClearingRules(command[0])[1:]
+        return any(wire.after_kind(common))
+    return common != c.SetClearingRules(command[0])
 
 
 def reach_of(command: Command) -> Reach:
@@ -158,13 +177,18 @@ def is_followed(command: Command) -> bool:
 
 def may_be_halt(command: Command) -> bool:
     """Whether a command with the reach HALT is one, unless it lowers a status."""
-    return bool(command[4]) if command[0] in _STATUSES else market_level(command) >= HALT_LEVEL
+    record = wire.read_command(command)
+    if isinstance(record, c.SetStatus | c.SetStatusAsFirm):
+        return bool(record.status)
+    return _market_level(record) >= HALT_LEVEL
 
 
 def closes_market(command: Command) -> bool:
     """Whether a command closes all instruments, or ends the day."""
-    close = CommandKind.SET_TRADING_STATE, "", TradingState.CLOSED
-    return command[0] == CommandKind.END_DAY or tuple(command[:3]) == close
+    if command[0] != CommandKind.SET_TRADING_STATE:
+        return bool(command[0] == CommandKind.END_DAY)
+    change = wire.read(c.SetTradingState, command)
+    return not change.symbol and change.trading_state == TradingState.CLOSED
 
 
 def divided(command: Command, partition_of: Callable[[str], int], count: int) -> dict[int, Command]:
@@ -174,7 +198,7 @@ def divided(command: Command, partition_of: Callable[[str], int], count: int) ->
     numbers = {*map(partition_of, symbols), *([] if reach == Reach.LOCAL else [HOME])}
     numbers = set(range(count)) if reach == Reach.EACH else numbers
     if command[0] == CommandKind.SET_IDENTIFIERS:
-        return _divided_identifiers(command, partition_of, count)
+        return _divided_identifiers(wire.read(c.SetIdentifiers, command), partition_of, count)
     if command[0] not in _TABLES:
         return dict.fromkeys([partition_of(symbols[0])] if symbols else sorted(numbers), command)
 
@@ -186,30 +210,36 @@ def divided(command: Command, partition_of: Callable[[str], int], count: int) ->
 
 
 def _divided_identifiers(
-    command: Command, partition_of: Callable[[str], int], count: int
+    command: c.SetIdentifiers, partition_of: Callable[[str], int], count: int
 ) -> dict[int, Command]:
     """Every partition needs those of the exchange, its firms and its sessions."""
-    parts = {
-        number: tuple(r for r in command[2] if r[0] != "instrument" or partition_of(r[1]) == number)
-        for number in range(count)
-    }
-    return {number: (*command[:2], rows) for number, rows in parts.items() if rows}
+    parts: dict[int, Command] = {}
+    for number in range(count):
+        rows = tuple(
+            (scope, name, field, value)
+            for scope, name, field, value in command.rows
+            if scope != "instrument" or partition_of(name) == number
+        )
+        if rows:
+            parts[number] = command._replace(rows=rows)
+    return parts
 
 
 # --- in the state machine -------------------------------------------------------------------------
 
 
-def _is_halt(state: ExchangeState, command: Command) -> bool:
-    if command[0] in _STATUSES:
-        now = state.statuses.of(Party(*command[1:4]), by_firm=command[0] != CommandKind.SET_STATUS)
-        return bool(command[4] and command[4] >= now)
-    return market_level(command) >= HALT_LEVEL
+def _is_halt(state: ExchangeState, command: Record) -> bool:
+    if isinstance(command, c.SetStatus | c.SetStatusAsFirm):
+        party = Party(command.scope, command.name, command.symbol)
+        now = state.statuses.of(party, by_firm=isinstance(command, c.SetStatusAsFirm))
+        return bool(command.status) and command.status >= now
+    return _market_level(command) >= HALT_LEVEL
 
 
-def market_level(command: Command) -> int:
-    return (
-        LEVELS.get(command[2], RESUMED) if command[0] == CommandKind.SET_TRADING_STATE else RESUMED
-    )
+def _market_level(command: Record) -> int:
+    if isinstance(command, c.SetTradingState):
+        return LEVELS.get(command.trading_state, RESUMED)
+    return RESUMED
 
 
 def check_reach(state: ExchangeState, command: Command) -> None:
@@ -232,7 +262,7 @@ def check_reach(state: ExchangeState, command: Command) -> None:
     ends_day = command[0] == CommandKind.END_DAY and state.rules.learns_missed_halts
     if partitions.is_home or reach in (Reach.LOCAL, Reach.EACH) or ends_day:
         return
-    if reach != Reach.HALT or not _is_halt(state, command):
+    if reach != Reach.HALT or not _is_halt(state, wire.read_command(command)):
         raise RefusedError(
             f"partition {partitions.number} takes this from partition {HOME}, which owns members, "
             "cash and common rules, and ends stops: give the command without --partition"
@@ -246,32 +276,36 @@ def pass_on(
     further events. The leader of each partition gives the commands that name no operator.
     `given_ns` is the time of the command, which is earlier if it has waited for an approval."""
     partitions, reach, now_ns = state.partitions, reach_of(command), state.last_time_ns
-    if command[0] in _STATUSES and reach == Reach.HALT:
-        by_firm = command[0] != CommandKind.SET_STATUS
-        cancels = command[4] == Status.HALTED and state.rules.learns_missed_halts
-        name = halt_name(command[1], command[2], by_firm)
-        partitions.note_halt(name, command[4], now_ns, cancels=cancels)
+    record = wire.read_command(command)
+    level = _market_level(record)
+    if isinstance(record, c.SetStatus | c.SetStatusAsFirm) and reach == Reach.HALT:
+        by_firm = isinstance(record, c.SetStatusAsFirm)
+        cancels = record.status == Status.HALTED and state.rules.learns_missed_halts
+        name = halt_name(record.scope, record.name, by_firm)
+        partitions.note_halt(name, record.status, now_ns, cancels=cancels)
     elif reach == Reach.HALT and state.operator:
-        cancels = market_level(command) == EMERGENCY_LEVEL and state.rules.learns_missed_halts
-        partitions.note_halt(MARKET, market_level(command), now_ns, cancels=cancels)
+        cancels = level == EMERGENCY_LEVEL and state.rules.learns_missed_halts
+        partitions.note_halt(MARKET, level, now_ns, cancels=cancels)
         if partitions.is_home:
             partitions.halts[MARKET][GIVEN] = given_ns or now_ns, RESUMED
-    elif command[0] == CommandKind.SET_TRADING_STATE and market_level(command) >= HALT_LEVEL:
+    elif isinstance(record, c.SetTradingState) and level >= HALT_LEVEL:
         partitions.halted_ns.update(dict.fromkeys(symbols_in(command), now_ns))
-    elif command[0] == CommandKind.END_DAY and state.rules.learns_missed_halts:
-        if state.operator and not any(command[1:]):
+    elif isinstance(record, c.FullEndDay) and state.rules.learns_missed_halts:
+        if state.operator and not record.ended_ns:
             partitions.actions[END_DAY] = (max(now_ns, partitions.day_ended_ns + 1),)
             partitions.post(Topic.ACTION, END_DAY)
     elif command[0] in _ACTIONS and state.operator:
-        dates = [each[2] for each in events if each[0] == EventKind.SETTLEMENT_ORDERED]
+        # A Settle may have the date 0, and the others must settle the date that home has chosen.
+        runs = (each for each in events if each[0] == EventKind.SETTLEMENT_ORDERED)
+        dates = [wire.read(SettlementOrdered, each).date for each in runs]
         name = CommandKind(command[0]).name
-        partitions.actions[name] = now_ns, *(dates or c.as_tuples(command[1:]))
+        partitions.actions[name] = now_ns, *(dates or c.as_tuples(wire.after_kind(command)))
         partitions.share(Topic.ACTION, name)
     elif reach == Reach.COMMON and command[0] not in _ACTIONS:
         partitions.share(Topic.RULES)
-        if command[0] == CommandKind.GRANT_ROLE:
-            partitions.share(Topic.ROLE, command[1])
-        if command[0] == CommandKind.MOVE_ACCOUNT:
+        if isinstance(record, c.GrantRole):
+            partitions.share(Topic.ROLE, record.name)
+        if isinstance(record, c.MoveAccount):
             note_present_halts(state, partitions.halts)
         return share_members(state, command, events)
     return []

@@ -7,7 +7,8 @@ from collections.abc import Sequence
 from itertools import islice
 from typing import Final, NamedTuple
 
-from replicated_exchange.oms.commands import Command, CommandKind
+from replicated_exchange.oms import wire
+from replicated_exchange.oms.commands import ApproveChange, Command, CommandKind
 from replicated_exchange.oms.events import Event, EventKind
 from replicated_exchange.oms.operators import persons
 from replicated_exchange.oms.operators.changes import detail_lines
@@ -89,11 +90,12 @@ def begin_record(state: ExchangeState, command: Command, now_ns: int) -> Record:
     record = Record(command_text(command)[:_LINE_LENGTH], added_by=holder)
     if command[0] != CommandKind.APPROVE_CHANGE:
         return record._replace(details=_first(_lines(state, command)))
-    proposal = state.proposals.find(command[1], now_ns)
+    number = wire.read(ApproveChange, command).number
+    proposal = state.proposals.find(number, now_ns)
     if proposal is None:
         return record
     details = _first([command_text(proposal.command), *_lines(state, proposal.command)])
-    return record._replace(details=details, change=command[1], proposed_by=proposal.operator)
+    return record._replace(details=details, change=number, proposed_by=proposal.operator)
 
 
 def end_record(state: ExchangeState, record: Record, events: Sequence[Event]) -> Record:

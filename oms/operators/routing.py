@@ -4,13 +4,19 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from itertools import islice
-from typing import TYPE_CHECKING, Any, Final, cast
+from typing import TYPE_CHECKING, Final, cast
 
 from replicated_exchange.matching.types import BUY
+from replicated_exchange.oms import wire
 from replicated_exchange.oms.accounts.fee_rates import HIGHEST_PER_SHARE, HIGHEST_PER_VALUE, Rate
 from replicated_exchange.oms.audience import Audience
-from replicated_exchange.oms.commands import Command, CommandKind
-from replicated_exchange.oms.events import Event, EventKind
+from replicated_exchange.oms.commands import (
+    CommandKind,
+    CorrectFill,
+    FullSetRouting,
+    ResolveChild,
+)
+from replicated_exchange.oms.events import Event, EventKind, RoutingSet
 from replicated_exchange.oms.events.routing import (
     LARGEST_ROUND_LOT,
     MOST_ROUND_LOTS,
@@ -24,7 +30,8 @@ from replicated_exchange.oms.handlers.routing_fill_corrections import (
     correct_fill,
     problem_of_correction,
 )
-from replicated_exchange.oms.operators.declaration import OperatorCommand
+from replicated_exchange.oms.operators.declaration import OperatorCommand, is_same_kind
+from replicated_exchange.oms.operators.settings import row_count
 from replicated_exchange.oms.price import format_price
 from replicated_exchange.oms.state.exchange_state import ExchangeState
 from replicated_exchange.oms.state.routing import Child, Venue
@@ -38,24 +45,19 @@ ANSWER_MS: Final = range(100, 600_001)
 ROWS_PER_PAGE: Final = 500
 
 
-def _round_lots(command: Command) -> dict[str, int]:
-    (rows,) = command[4:] or ((),)
-    return dict(rows)
-
-
-def _check_rules(state: ExchangeState, command: Command) -> None:
-    _, _, answer_ms, venues, *_ = command
-    names = [name for name, _, _ in venues]
+def _check_rules(state: ExchangeState, command: FullSetRouting) -> None:
+    answer_ms = command.answer_ms
+    names = [name for name, _, _ in command.venues]
     if answer_ms not in ANSWER_MS:
         raise RefusedError(f"the time for an answer is {answer_ms} ms: give 0.1 to 600 seconds")
     if len(names) > MOST_VENUES or len(set(names)) < len(names):
         raise RefusedError(f"give at most {MOST_VENUES} venues, and each name once")
-    for name, per_share, per_value in venues:
+    for name, per_share, per_value in command.venues:
         if not VENUE_NAME.fullmatch(name):
             raise RefusedError(f"a venue is named {name!r}: give 1 to 8 capitals or digits")
         if abs(per_share) > HIGHEST_PER_SHARE or abs(per_value) > HIGHEST_PER_VALUE:
             raise RefusedError(f"the fee of {name} is too large: give at most 1.00 a share and 5%")
-    lots = _round_lots(command)
+    lots = dict(command.round_lots)
     if len(lots) > MOST_ROUND_LOTS or not all(1 <= n <= LARGEST_ROUND_LOT for n in lots.values()):
         raise RefusedError(
             f"give at most {MOST_ROUND_LOTS:,} round lots, each of 1 to {LARGEST_ROUND_LOT:,} "
@@ -69,42 +71,46 @@ def _check_rules(state: ExchangeState, command: Command) -> None:
             )
 
 
-def _set_routing(state: ExchangeState, command: Command) -> list[Event]:
+def _set_routing(state: ExchangeState, command: FullSetRouting) -> list[Event]:
     _check_rules(state, command)
     routing, before = state.routing, state.routing.venues
-    _, routing.protects, routing.answer_ms, venues, *_ = command
-    routing.round_lots = _round_lots(command)
-    routing.venues = {name: before.get(name) or Venue(name, Rate()) for name, _, _ in venues}
-    for name, *fee in venues:
+    routing.protects = command.protects
+    routing.answer_ms = command.answer_ms
+    routing.round_lots = dict(command.round_lots)
+    routing.venues = {
+        name: before.get(name) or Venue(name, Rate()) for name, _, _ in command.venues
+    }
+    for name, *fee in command.venues:
         routing.venues[name].fee = Rate(*fee)
     for listing in state.listings.values():
         state.note_away_prices(listing)
-    answer = int(EventKind.ROUTING_SET), "", *routing.rules()
+    answer = wire.trimmed(RoutingSet(EventKind.ROUTING_SET, "", *routing.rules()))
     return [answer, *follow_venues(state, state.listings.values())]
 
 
-def _rules_text(protects: bool, answer_ms: int, venues: Any, round_lots: Any = ()) -> str:
-    count = venues if isinstance(venues, int) else len(venues)
-    protection = "on" if protects else "off"
+def _rules_text(command: FullSetRouting) -> str:
+    count = row_count(command.venues)
+    protection = "on" if command.protects else "off"
     named = f"{count} venue{'s' * (count != 1)}"
-    return f"apply [routing]: {named}, protection {protection}, answers in {answer_ms} ms"
+    return f"apply [routing]: {named}, protection {protection}, answers in {command.answer_ms} ms"
 
 
-def _rules_rows(state: ExchangeState, command: Command) -> Iterator[str]:
-    after = {name: Rate(*fee) for name, *fee in command[3]}
+def _rules_rows(state: ExchangeState, command: FullSetRouting) -> Iterator[str]:
+    after = {name: Rate(*fee) for name, *fee in command.venues}
     before = {name: venue.fee for name, venue in state.routing.venues.items()}
     for name in {**before, **after}:
         if before.get(name) != after.get(name):
             yield f"venue {name}: fee {before.get(name, 'none')} -> {after.get(name, 'removed')}"
-    lots, earlier = _round_lots(command), state.routing.round_lots
+    lots, earlier = dict(command.round_lots), state.routing.round_lots
     for symbol in {**earlier, **lots}:
         if earlier.get(symbol) != lots.get(symbol):
             change = f"{earlier.get(symbol, 'none')} -> {lots.get(symbol, 'none')}"
             yield f"round lot of {symbol or 'all other instruments'}: {change}"
 
 
-def _checked_child(state: ExchangeState, command: Command) -> Child:
-    _, child_id, filled_qty, price = command
+def _checked_child(state: ExchangeState, command: ResolveChild) -> Child:
+    child_id = command.child_id
+    filled_qty = command.filled_qty
     child = state.routing.children.get(child_id)
     if child is None or child.has_ended:
         raise RefusedError(
@@ -121,7 +127,7 @@ def _checked_child(state: ExchangeState, command: Command) -> Child:
             f"{child.filled_qty}, which are booked, to {child.quantity}"
         )
     more = filled_qty - child.filled_qty
-    if more and (problem := handlers.problem_of_fill(state, child, more, price)):
+    if more and (problem := handlers.problem_of_fill(state, child, more, command.price)):
         raise RefusedError(f"the fill of {more} further shares is refused: {problem}")
     return child
 
@@ -145,31 +151,32 @@ def _surplus(state: ExchangeState, child: Child, filled_qty: int) -> list[tuple[
     return found
 
 
-def _resolve_child(state: ExchangeState, command: Command) -> list[Event]:
-    child, (_, _, filled_qty, price) = _checked_child(state, command), command
+def _resolve_child(state: ExchangeState, command: ResolveChild) -> list[Event]:
+    child = _checked_child(state, command)
     events: list[Event] = []
-    if (more := filled_qty - child.filled_qty) > 0:
-        handlers.add_fill(state, child, "operator", more, price)
+    if (more := command.filled_qty - child.filled_qty) > 0:
+        handlers.add_fill(state, child, "operator", more, command.price)
     elif more:
         events += handlers.book_fills(state, child)
-        for fill, quantity in _surplus(state, child, filled_qty):
+        for fill, quantity in _surplus(state, child, command.filled_qty):
             events += correct_fill(state, fill, quantity, fill.price)
-    child.final_qty, child.problem = filled_qty, ""
+    child.final_qty, child.problem = command.filled_qty, ""
     return events + handlers.book_or_wait(state, child)
 
 
-def _resolve_text(child_id: int, filled_qty: int, price: int) -> str:
+def _resolve_text(command: ResolveChild) -> str:
+    price = command.price
     at_price = f" --price {'-' * (price < 0)}{format_price(abs(price))}" if price else ""
-    return f"routes resolve {child_id} --filled {filled_qty}{at_price}"
+    return f"routes resolve {command.child_id} --filled {command.filled_qty}{at_price}"
 
 
-def _resolve_rows(state: ExchangeState, command: Command) -> Iterator[str]:
-    if (child := state.routing.children.get(command[1])) is not None:
+def _resolve_rows(state: ExchangeState, command: ResolveChild) -> Iterator[str]:
+    if (child := state.routing.children.get(command.child_id)) is not None:
         yield (
             f"order {child.order_id} of {child.owner}: {child.quantity} {child.symbol} at "
             f"{format_price(child.price)} went to {child.venue}, and {child.filled_qty} are booked"
         )
-        if (surplus := child.filled_qty - command[2]) > 0:
+        if (surplus := child.filled_qty - command.filled_qty) > 0:
             yield f"its newest fills lose {surplus} shares"
 
 
@@ -179,33 +186,33 @@ def _check_correction(state: ExchangeState, fill: Fill, quantity: int, price: in
         raise RefusedError(f"fill {fill.number} cannot be {verb}: {problem}")
 
 
-def _checked_fill(state: ExchangeState, command: Command) -> Fill:
-    _, number, quantity, price = command
+def _checked_fill(state: ExchangeState, command: CorrectFill) -> Fill:
+    number = command.fill_number
     fill = state.venue_fills.by_number.get(number)
     if fill is None:
         raise RefusedError(
             f"there is no fill {number} that can be changed: `exchange market routes fills` "
             "lists them"
         )
-    if quantity and (quantity, price) == (fill.quantity, fill.price):
+    if command.quantity and (command.quantity, command.price) == (fill.quantity, fill.price):
         raise RefusedError(f"fill {number} has these shares and this price already")
-    _check_correction(state, fill, quantity, price)
+    _check_correction(state, fill, command.quantity, command.price)
     return fill
 
 
-def _correct_fill(state: ExchangeState, command: Command) -> list[Event]:
-    return correct_fill(state, _checked_fill(state, command), *command[2:])
+def _correct_fill(state: ExchangeState, command: CorrectFill) -> list[Event]:
+    return correct_fill(state, _checked_fill(state, command), command.quantity, command.price)
 
 
-def _correction_text(number: int, quantity: int, price: int) -> str:
-    if not quantity:
-        return f"routes bust {number}"
-    at_price = f"{'-' * (price < 0)}{format_price(abs(price))}"
-    return f"routes correct {number} --quantity {quantity} --price {at_price}"
+def _correction_text(command: CorrectFill) -> str:
+    if not command.quantity:
+        return f"routes bust {command.fill_number}"
+    at_price = f"{'-' * (command.price < 0)}{format_price(abs(command.price))}"
+    return f"routes correct {command.fill_number} --quantity {command.quantity} --price {at_price}"
 
 
-def _correction_rows(state: ExchangeState, command: Command) -> Iterator[str]:
-    if (fill := state.venue_fills.by_number.get(command[1])) is not None:
+def _correction_rows(state: ExchangeState, command: CorrectFill) -> Iterator[str]:
+    if (fill := state.venue_fills.by_number.get(command.fill_number)) is not None:
         row = _fill_row(state, fill)
         verb = "bought" if row["side"] == BUY else "sold"
         yield (
@@ -223,7 +230,7 @@ COMMANDS: Final = (
         audience=Audience.ALL_ROLES,
         check=_check_rules,
         rows=_rules_rows,
-        overtakes=lambda command, waiting: waiting[0] == command[0],
+        overtakes=is_same_kind,
         is_idempotent=True,
     ),
     OperatorCommand(
@@ -234,7 +241,7 @@ COMMANDS: Final = (
         audience=Audience.ALL_ROLES,
         check=_checked_child,
         rows=_resolve_rows,
-        overtakes=lambda command, waiting: waiting[:2] == command[:2],
+        subject=lambda command: command.child_id,
         is_idempotent=True,
     ),
     OperatorCommand(
@@ -245,7 +252,7 @@ COMMANDS: Final = (
         audience=Audience.ALL_ROLES,
         check=_checked_fill,
         rows=_correction_rows,
-        overtakes=lambda command, waiting: waiting[:2] == command[:2],
+        subject=lambda command: command.fill_number,
         is_idempotent=True,
     ),
 )

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
-from typing import Any, Final
+from collections.abc import Iterator
+from typing import Final
 
 from replicated_exchange.oms.accounts.limits import (
     NO_LIMITS,
@@ -14,7 +14,14 @@ from replicated_exchange.oms.accounts.limits import (
     limit_text,
 )
 from replicated_exchange.oms.audience import Audience
-from replicated_exchange.oms.commands import AddInvitations, Command, CommandKind, as_tuples
+from replicated_exchange.oms.commands import (
+    AddInvitations,
+    CommandKind,
+    FullAddInvitations,
+    RevokeInvitation,
+    SetSignupRules,
+    SetUserAddress,
+)
 from replicated_exchange.oms.events import Event
 from replicated_exchange.oms.events.users import TO_WEB_GATEWAYS
 from replicated_exchange.oms.handlers.accounts import (
@@ -26,7 +33,12 @@ from replicated_exchange.oms.handlers.accounts import (
 from replicated_exchange.oms.handlers.users import active_user
 from replicated_exchange.oms.local_time import time_text
 from replicated_exchange.oms.operators.accounts import type_text
-from replicated_exchange.oms.operators.declaration import WARNING, OperatorCommand, Sender
+from replicated_exchange.oms.operators.declaration import (
+    WARNING,
+    OperatorCommand,
+    Sender,
+    is_same_kind,
+)
 from replicated_exchange.oms.operators.settings import table_text
 from replicated_exchange.oms.price import format_exactly
 from replicated_exchange.oms.state.competition import TEAMS_MAX
@@ -48,11 +60,21 @@ INVITATIONS_TOGETHER: Final = 200
 _LONGEST_FIRM: Final = 12
 
 
-def _rules_in(command: Command) -> SignupRules:
-    return SignupRules(*as_tuples(command[1:]))
+def _rules_in(command: SetSignupRules) -> SignupRules:
+    return SignupRules(
+        mode=command.mode,
+        max_accounts=command.max_accounts,
+        account_type=command.account_type,
+        cash=command.cash,
+        allows_payouts=command.allows_payouts,
+        firm=command.firm,
+        max_order_quantity=command.max_order_quantity,
+        max_order_value=command.max_order_value,
+        limits=tuple(command.limits),
+    )
 
 
-def _check_rules(state: ExchangeState, command: Command) -> None:
+def _check_rules(state: ExchangeState, command: SetSignupRules) -> None:
     rules = _rules_in(command)
     ledger_of(state)
     if rules.mode not in tuple(SignupMode) or len(rules.limits) != len(NO_LIMITS):
@@ -70,27 +92,30 @@ def _check_rules(state: ExchangeState, command: Command) -> None:
     refuse_if("; ".join(account_problems(account) + limit_problems(Scope.ACCOUNT, rules.limits)))
 
 
-def _set_rules(state: ExchangeState, command: Command) -> list[Event]:
+def _set_rules(state: ExchangeState, command: SetSignupRules) -> list[Event]:
     _check_rules(state, command)
     state.signups.rules = _rules_in(command)
     return []
 
 
-def _only_admits_fewer(state: ExchangeState, command: Command) -> bool:
+def _only_admits_fewer(state: ExchangeState, command: SetSignupRules) -> bool:
     """A command that opens sign-up again has the whole template, so closing may change it."""
     old, new = state.signups.rules, _rules_in(command)
     is_narrower = new.mode <= old.mode and new.max_accounts <= old.max_accounts
-    return new.mode == SignupMode.CLOSED or (is_narrower and new[2:] == old[2:])
+    keeps_the_rest = new._replace(mode=old.mode, max_accounts=old.max_accounts) == old
+    return new.mode == SignupMode.CLOSED or (is_narrower and keeps_the_rest)
 
 
-def _rules_text(mode: int, max_accounts: int, account_type: int, cash: int, *more: Any) -> str:
+def _rules_text(command: SetSignupRules) -> str:
+    mode = command.mode
+    max_accounts = command.max_accounts
     return (
         f"apply [signup] --mode {SignupMode(mode).name.lower()} --max-accounts {max_accounts} "
-        f"--type {type_text(account_type)} --cash {format_exactly(cash)}"
+        f"--type {type_text(command.account_type)} --cash {format_exactly(command.cash)}"
     )
 
 
-def _rules_rows(state: ExchangeState, command: Command) -> Iterator[str]:
+def _rules_rows(state: ExchangeState, command: SetSignupRules) -> Iterator[str]:
     rules = _rules_in(command)
     yield f"each account belongs to firm {rules.firm}" if rules.firm else "each account is a firm"
     value = format_exactly(rules.max_order_value)
@@ -108,25 +133,25 @@ def _ended(state: ExchangeState) -> list[str]:
     return [key for key, each in invitations if not each.is_usable(state.last_time_ns)]
 
 
-def _check_invitations(state: ExchangeState, command: Command) -> None:
-    asked, known = AddInvitations(*command[:5]), state.signups.invitations
-    if not 1 <= len(asked.codes) <= INVITATIONS_TOGETHER:
+def _check_invitations(state: ExchangeState, command: FullAddInvitations) -> None:
+    known = state.signups.invitations
+    if not 1 <= len(command.codes) <= INVITATIONS_TOGETHER:
         raise RefusedError(f"a command adds 1 to {INVITATIONS_TOGETHER} invitation codes")
-    if asked.uses < 1 or not state.last_time_ns // 10**9 < asked.end_s < LAST_KEY_END_S:
+    if command.uses < 1 or not state.last_time_ns // 10**9 < command.end_s < LAST_KEY_END_S:
         raise RefusedError("a code has at least one use, and ends between now and the year 2200")
-    refuse_if(note_problem(asked.note))
-    ids = {invitation_id(digest) for digest, _ in asked.codes if len(digest) == DIGEST_BYTES}
-    if len(ids) < len(asked.codes) or any(
+    refuse_if(note_problem(command.note))
+    ids = {invitation_id(digest) for digest, _ in command.codes if len(digest) == DIGEST_BYTES}
+    if len(ids) < len(command.codes) or any(
         each in known or each in state.cohorts.by_code for each in ids
     ):
         raise RefusedError("a code is invalid, or exists already: make new codes")
-    for _, team in asked.codes:
+    for _, team in command.codes:
         if team and team not in state.competition.teams:
             raise RefusedError(
                 f"no team has the account {team}: `exchange accounts ranking` lists the teams"
             )
-    if any(command[5:]):
-        _check_ranking(state, asked)
+    if command.has_ranking:
+        _check_ranking(state, command)
     excess = len(known) + len(ids) - INVITATIONS_MAX
     if excess > 0 and excess > len(_ended(state)):
         raise RefusedError(
@@ -149,15 +174,24 @@ def _check_ranking(state: ExchangeState, asked: AddInvitations) -> None:
         )
 
 
-def _add_invitations(state: ExchangeState, command: Command) -> list[Event]:
+def _add_invitations(state: ExchangeState, command: FullAddInvitations) -> list[Event]:
     """Codes that have ended stay in the list until their room is needed."""
     _check_invitations(state, command)
-    asked, signups = AddInvitations(*command[:5]), state.signups
-    if len(signups.invitations) + len(asked.codes) > INVITATIONS_MAX:
+    signups = state.signups
+    if len(signups.invitations) + len(command.codes) > INVITATIONS_MAX:
         for key in _ended(state):
             del signups.invitations[key]
-    for digest, team in asked.codes:
-        signups.put_invitation(Invitation(digest, team, asked.uses, 0, *command[3:]))
+    for digest, team in command.codes:
+        invitation = Invitation(
+            digest,
+            team,
+            uses=command.uses,
+            used=0,
+            end_s=command.end_s,
+            note=command.note,
+            has_ranking=command.has_ranking,
+        )
+        signups.put_invitation(invitation)
     return []
 
 
@@ -165,25 +199,22 @@ def _code_text(digest: bytes, team: str) -> str:
     return invitation_id(digest) + f" --team {team}" * bool(team)
 
 
-def _invitations_text(
-    codes: Sequence[Any] | int, uses: int, end_s: int, note: str, has_ranking: bool = False
-) -> str:
-    options = f"--uses {uses}{' --ranking' * has_ranking}"
-    return f"{table_text('users signup invite', codes, _code_text)} {options}"
+def _invitations_text(command: FullAddInvitations) -> str:
+    options = f"--uses {command.uses}{' --ranking' * command.has_ranking}"
+    return f"{table_text('users signup invite', command.codes, _code_text)} {options}"
 
 
-def _invitation_rows(state: ExchangeState, command: Command) -> Iterator[str]:
-    asked = AddInvitations(*command[:5])
-    if 0 < asked.end_s < LAST_KEY_END_S:
-        note = f": {asked.note!r}" if asked.note else ""
-        yield f"valid until {time_text(asked.end_s * 10**9)}{note}"
-    for digest, team in asked.codes:
+def _invitation_rows(state: ExchangeState, command: FullAddInvitations) -> Iterator[str]:
+    if 0 < command.end_s < LAST_KEY_END_S:
+        note = f": {command.note!r}" if command.note else ""
+        yield f"valid until {time_text(command.end_s * 10**9)}{note}"
+    for digest, team in command.codes:
         effect = f"joins the team of account {team}" if team else "opens accounts"
         yield f"code {invitation_id(digest)} {effect}"
 
 
-def _revoke_invitation(state: ExchangeState, command: Command) -> list[Event]:
-    _, key = command
+def _revoke_invitation(state: ExchangeState, command: RevokeInvitation) -> list[Event]:
+    key = command.invitation_id
     if state.signups.invitations.pop(key, None) is None:
         raise RefusedError(
             f"there is no code with the id {key}: `exchange users signup codes` lists them"
@@ -191,31 +222,33 @@ def _revoke_invitation(state: ExchangeState, command: Command) -> list[Event]:
     return []
 
 
-def _check_address(state: ExchangeState, command: Command) -> None:
-    _, name, key_id, digests, is_new_key = command
+def _check_address(state: ExchangeState, command: SetUserAddress) -> None:
+    name = command.name
     signups = state.signups
     if active_user(state, name).owner != TO_WEB_GATEWAYS:
         raise RefusedError(f"{name} uses the operations page, which has no login by mail address")
-    if not key_id or set(map(len, digests)) != {DIGEST_BYTES}:
+    if not command.key_id or set(map(len, command.addresses)) != {DIGEST_BYTES}:
         raise RefusedError("the address comes from a program of another release")
-    if not (is_new_key or signups.takes_key(key_id)):
+    if not (command.is_new_key or signups.takes_key(command.key_id)):
         raise RefusedError(
             "the stored addresses have another web-factors.key: use the file of the web gateways. "
             "If that and notifications.db are lost, --new-key ends the addresses of all other users"
         )
-    if signups.takes_key(key_id) and signups.is_taken(digests[0], digests[1], name):
+    if signups.takes_key(command.key_id) and signups.is_taken(
+        command.addresses[0], command.addresses[1], name
+    ):
         raise RefusedError("another user has this address, or another one of its mailbox")
 
 
-def _set_address(state: ExchangeState, command: Command) -> list[Event]:
+def _set_address(state: ExchangeState, command: SetUserAddress) -> list[Event]:
     _check_address(state, command)
-    _, name, key_id, (address, mailbox), _ = command
-    if not state.signups.takes_key(key_id):
+    address, mailbox = command.addresses
+    if not state.signups.takes_key(command.key_id):
         state.signups.forget_all()
-    state.signups.key_id = key_id
+    state.signups.key_id = command.key_id
     if not state.rules.keeps_cohorts:
-        state.signups.forget(name)  # the user moves to the end, which the state hash shows
-    state.signups.put_address(name, address, mailbox)
+        state.signups.forget(command.name)  # the user moves to the end, which the state hash shows
+    state.signups.put_address(command.name, address, mailbox)
     return []
 
 
@@ -228,7 +261,7 @@ COMMANDS: Final = (
         audience=Audience.ALL_ROLES,
         check=_check_rules,
         rows=_rules_rows,
-        overtakes=lambda command, waiting: waiting[0] == command[0],
+        overtakes=is_same_kind,
         is_idempotent=True,
     ),
     OperatorCommand(
@@ -245,7 +278,7 @@ COMMANDS: Final = (
     OperatorCommand(
         kind=CommandKind.REVOKE_INVITATION,
         handler=_revoke_invitation,
-        text=lambda key: f"users signup revoke {key}",
+        text=lambda command: f"users signup revoke {command.invitation_id}",
         alone=True,
         audience=Audience.ALL_ROLES,
         senders=Sender.VERBS | Sender.PAGE,
@@ -253,8 +286,8 @@ COMMANDS: Final = (
     OperatorCommand(
         kind=CommandKind.SET_USER_ADDRESS,
         handler=_set_address,
-        text=lambda name, key_id, digests, is_new: (
-            f"users signup address {name}{' --new-key' * is_new}"
+        text=lambda command: (
+            f"users signup address {command.name}{' --new-key' * command.is_new_key}"
         ),
         alone=False,
         audience=Audience.ALL_ROLES,

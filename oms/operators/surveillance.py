@@ -9,8 +9,8 @@ import re
 from typing import Final
 
 from replicated_exchange.oms.audience import Audience
-from replicated_exchange.oms.commands import Command, CommandKind, NoteSurveillance
-from replicated_exchange.oms.events import Event, EventKind
+from replicated_exchange.oms.commands import CommandKind, NoteSurveillance
+from replicated_exchange.oms.events import Event, EventKind, SurveillanceNoted
 from replicated_exchange.oms.handlers.accounts import find, refuse_if
 from replicated_exchange.oms.operators.declaration import OperatorCommand, Sender
 from replicated_exchange.oms.state.exchange_state import ExchangeState
@@ -63,33 +63,42 @@ def problem_of_line(text: str, noun: str = "reason", longest: int = LONGEST_REAS
     return ""
 
 
-def _check(state: ExchangeState, command: Command) -> None:
-    _, topic, subject, text = command
-    refuse_if(problem_of(topic, subject, text))
-    if topic == OMNIBUS:
-        find("account", subject, state.accounts)
-    for account in text.split() if topic == RELATED else ():
+def _check(state: ExchangeState, command: NoteSurveillance) -> None:
+    refuse_if(problem_of(command.topic, command.subject, command.text))
+    if command.topic == OMNIBUS:
+        find("account", command.subject, state.accounts)
+    for account in command.text.split() if command.topic == RELATED else ():
         find("account", account, state.accounts)
 
 
-def _note(state: ExchangeState, command: Command) -> list[Event]:
-    _, topic, subject, text = command
-    return [(int(EventKind.SURVEILLANCE_NOTED), "", topic, subject, text, state.operator)]
+def _note(state: ExchangeState, command: NoteSurveillance) -> list[Event]:
+    return [
+        SurveillanceNoted(
+            EventKind.SURVEILLANCE_NOTED,
+            "",
+            command.topic,
+            command.subject,
+            command.text,
+            state.operator,
+        )
+    ]
 
 
-def _text(topic: str, subject: str, text: str) -> str:
+def _text(command: NoteSurveillance) -> str:
+    topic = command.topic
+    subject = command.subject
     if topic == PARAMETER:
-        return f"alerts set {subject}={text}"
+        return f"alerts set {subject}={command.text}"
     if topic == RELATED:
-        return f"alerts relate {subject} {text or '--remove'}"
+        return f"alerts relate {subject} {command.text or '--remove'}"
     if topic == OMNIBUS:
-        return f"alerts omnibus {subject}{' --remove' * (text == 'no')}"
+        return f"alerts omnibus {subject}{' --remove' * (command.text == 'no')}"
     return f"alerts {topic} {subject}"  # the text of a closing is the reason of its command
 
 
-def _audience(command: Command) -> Audience:
+def _audience(command: NoteSurveillance) -> Audience:
     """Operators approve the settings. All other notes are about an alert."""
-    is_setting = NoteSurveillance(*command).topic in (PARAMETER, RELATED, OMNIBUS)
+    is_setting = command.topic in (PARAMETER, RELATED, OMNIBUS)
     return Audience.STAFF if is_setting else Audience.COMPLIANCE
 
 
@@ -99,11 +108,11 @@ COMMANDS: Final = (
         handler=_note,
         text=_text,
         # Each of the other notes can hide a pattern.
-        alone=lambda state, command: NoteSurveillance(*command).topic == CLOSE,
+        alone=lambda state, command: command.topic == CLOSE,
         audience=_audience,
         senders=Sender.VERBS | Sender.PAGE | Sender.COMPLIANCE,
         check=_check,
-        overtakes=lambda command, waiting: tuple(waiting[:3]) == tuple(command[:3]),
+        subject=lambda command: (command.topic, command.subject),
         is_idempotent=True,
     ),
 )

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
-from typing import Final
+from typing import Any, Final
 
+from replicated_exchange.oms import wire
 from replicated_exchange.oms.audience import Audience
-from replicated_exchange.oms.commands import Command, CommandKind
+from replicated_exchange.oms.commands import ApproveChange, Command, CommandKind
+from replicated_exchange.oms.events import Event
 from replicated_exchange.oms.operators import (
     accounts,
     approvals,
@@ -42,8 +44,18 @@ from replicated_exchange.oms.operators import (
 )
 from replicated_exchange.oms.operators.declaration import UNPRINTABLE, OperatorCommand, Sender
 from replicated_exchange.oms.operators.reach import REACHES
+from replicated_exchange.oms.state.exchange_state import ExchangeState
 
-_COMMANDS: Final[tuple[OperatorCommand, ...]] = (
+
+def _approve_change(state: ExchangeState, command: ApproveChange) -> list[Event]:
+    return approvals.approve_change(DECLARED, state, command)
+
+
+def _approval_text(command: ApproveChange) -> str:
+    return f"approvals {'approve' if command.is_approved else 'reject'} {command.number}"
+
+
+_COMMANDS: Final[tuple[OperatorCommand[Any], ...]] = (
     *accounts.COMMANDS,
     *clearing.COMMANDS,
     *competition.COMMANDS,
@@ -78,14 +90,14 @@ _COMMANDS: Final[tuple[OperatorCommand, ...]] = (
     *approvals.COMMANDS,
     OperatorCommand(
         kind=CommandKind.APPROVE_CHANGE,
-        handler=lambda state, command: approvals.approve_change(DECLARED, state, command),
-        text=lambda number, agrees: f"approvals {'approve' if agrees else 'reject'} {number}",
+        handler=_approve_change,
+        text=_approval_text,
         alone=True,
         audience=Audience.STAFF,  # and that of the proposal, while the audit trail has it
         senders=Sender.VERBS | Sender.PAGE,
     ),
 )
-DECLARED: Final[dict[int, OperatorCommand]] = {int(each.kind): each for each in _COMMANDS}
+DECLARED: Final[dict[int, OperatorCommand[Any]]] = {int(each.kind): each for each in _COMMANDS}
 """By kind. The state machine, the roles, the lists of proposals and the audit list read it."""
 assert len(DECLARED) == len(_COMMANDS), "an operator command is declared twice"
 assert DECLARED.keys() == REACHES.keys(), "each operator command needs a reach"
@@ -96,7 +108,9 @@ def audience_of(command: Command) -> Audience:
     declared = DECLARED.get(command[0])
     if declared is None:
         return Audience.COMPLIANCE
-    return declared.audience(command) if callable(declared.audience) else declared.audience
+    if callable(declared.audience):
+        return declared.audience(wire.read_command(command))
+    return declared.audience
 
 
 def command_text(command: Command) -> str:
@@ -104,6 +118,6 @@ def command_text(command: Command) -> str:
     an unknown status, is shown by the name of its kind. Tables may be replaced by their lengths."""
     declared = DECLARED[command[0]]
     try:
-        return declared.text(*command[1:])
+        return declared.text(wire.read_command(command))
     except UNPRINTABLE:
         return declared.kind.name.lower().replace("_", " ")

@@ -15,12 +15,12 @@ from collections.abc import Callable, Iterable
 from contextlib import suppress
 from typing import Final
 
-from replicated_exchange.oms.commands import Command, CommandKind
-from replicated_exchange.oms.events import CancelReason, Event, EventKind
+from replicated_exchange.oms import wire
+from replicated_exchange.oms.commands import ApproveChange, Command
+from replicated_exchange.oms.events import CancelReason, Event, EventKind, TaskProgressed
 from replicated_exchange.oms.events.tasks import TaskStage
 from replicated_exchange.oms.handlers.accounts import RefusedError
 from replicated_exchange.oms.operators.approvals import (
-    check_length,
     with_approval,
     without_approval,
 )
@@ -57,8 +57,9 @@ def in_turn(state: ExchangeState, command: Command) -> list[Event]:
     """The handler of all operator commands."""
     if not state.rules.operates_in_pieces:
         return with_approval(DECLARED, state, command)
-    check_length(command)
-    tasks, needs = state.tasks, needs_of(state, command)
+    wire.check_length(command)
+    tasks = state.tasks
+    needs = needs_of(state, wire.read_command(command))
     task = Task(state.operator, state.certificate, state.reason, needs, tuple(command))
     events: list[Event] = []
     is_ready = _is_free(
@@ -92,11 +93,13 @@ def follow(
 ) -> list[Event]:
     """Make a change that another partition has decided, by the handler of `command` or else by
     `carry_out`. Raises NotNow if the command would have to wait, and RefusedError."""
-    declared, needs = DECLARED[command[0]], needs_of(state, command)
+    declared = DECLARED[command[0]]
+    record = wire.read_command(command)
+    needs = needs_of(state, record)
     require(state, needs._replace(symbols=()) if needs.changes_market else needs)
     if carry_out is None and is_checked and declared.check is not None:
-        declared.check(state, command)
-    handle = carry_out or (lambda: declared.handler(state, command))
+        declared.check(state, record)
+    handle = carry_out or (lambda: declared.handler(state, record))
     events = without_approval(DECLARED, state, command, handle)
     if not needs.changes_market and (left := _needs_left(state, needs)) is not None:
         queue_job(state, JobKind.OPERATE, "", ())  # no operator's command may start a second sweep
@@ -155,11 +158,11 @@ def _is_free(state: ExchangeState, needs: Needs, earlier: Iterable[Needs]) -> bo
 def _survey(state: ExchangeState, task: Task, room: int) -> tuple[Task, int, bool]:
     """Continue the survey of a command, or of the one that it approves. Return the task with the
     findings, the units that they have cost, and whether they are complete."""
-    command = task.command
-    if command[0] == CommandKind.APPROVE_CHANGE and command[2]:
-        proposal = state.proposals.find(command[1], state.last_time_ns)
-        command = command if proposal is None else proposal.command
-    survey = DECLARED[command[0]].survey
+    command = wire.read_command(task.command)
+    if isinstance(command, ApproveChange) and command.is_approved:
+        proposal = state.proposals.find(command.number, state.last_time_ns)
+        command = command if proposal is None else wire.read_command(proposal.command)
+    survey = DECLARED[command.kind].survey
     if survey is not None:
         with suppress(RefusedError):  # the check of the command reports the problem
             findings, units, is_done = survey(state, command, task.findings, room)
@@ -180,7 +183,7 @@ def _carry_out(state: ExchangeState, task: Task) -> list[Event]:
 def _start(state: ExchangeState, number: int, task: Task) -> list[Event]:
     """Carry out a command that has waited, in the name of its operator, and keep its result."""
     author = state.operator, state.certificate, state.reason
-    state.operator, state.certificate, state.reason = task[:3]
+    state.operator, state.certificate, state.reason = task.operator, task.certificate, task.reason
     events = _carry_out(state, task)
     state.operator, state.certificate, state.reason = author
     if state.ledger is not None:
@@ -227,4 +230,4 @@ def _needs_left(state: ExchangeState, needs: Needs) -> Needs | None:
 
 
 def _progress(number: int, stage: TaskStage) -> Event:
-    return int(EventKind.TASK_PROGRESSED), "", number, int(stage)
+    return TaskProgressed(EventKind.TASK_PROGRESSED, "", number, int(stage))

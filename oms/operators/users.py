@@ -3,10 +3,21 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import Any, Final
+from typing import Final, TypeAlias
 
 from replicated_exchange.oms.audience import Audience
-from replicated_exchange.oms.commands import Command, CommandKind
+from replicated_exchange.oms.commands import (
+    AddUserKey,
+    CommandKind,
+    FullAddUser,
+    LinkUser,
+    ResetFactor,
+    RevokeUser,
+    SetPassword,
+    SetRateClass,
+    SetUserAddress,
+    SetUserRole,
+)
 from replicated_exchange.oms.events.users import UserRole
 from replicated_exchange.oms.handlers import logins, users
 from replicated_exchange.oms.handlers.accounts import RefusedError
@@ -15,25 +26,21 @@ from replicated_exchange.oms.operators import persons
 from replicated_exchange.oms.operators.declaration import OperatorCommand, Sender
 from replicated_exchange.oms.state.exchange_state import ExchangeState
 from replicated_exchange.oms.state.users import LAST_KEY_END_S, STAFF_ROLES
+from replicated_exchange.oms.wire import Record
 
 _ROLES: Final = {int(each): each.name.lower() for each in UserRole}
-_OF_ONE_PERSON: Final = frozenset(
-    {
-        *(CommandKind.ADD_USER_KEY, CommandKind.SET_PASSWORD, CommandKind.RESET_FACTOR),
-        *(CommandKind.LINK_USER, CommandKind.SET_RATE_CLASS, CommandKind.SET_USER_ROLE),
-        CommandKind.SET_USER_ADDRESS,
-    }
+_OfOnePerson: TypeAlias = (
+    AddUserKey | SetPassword | ResetFactor | LinkUser | SetRateClass | SetUserRole | SetUserAddress
 )
 """The proposals that end with their user, because a later user of that name is another person.
 They also end with the user's role, for which they were made."""
 
 
-def _user_text(
-    name: str, account: str, role: int, credentials: Any = (), firm: str = "", key_end_s: int = 0
-) -> str:
-    if firm:
-        return f"users add {name} --role risk --firm {firm}"
-    return f"users add {name}" + (f" --role {_ROLES[role]}" if role in STAFF_ROLES else "")
+def _user_text(command: FullAddUser) -> str:
+    role = command.role
+    if command.firm:
+        return f"users add {command.name} --role risk --firm {command.firm}"
+    return f"users add {command.name}" + (f" --role {_ROLES[role]}" if role in STAFF_ROLES else "")
 
 
 def _rights_text(role: int, account: str, firm: str) -> str:
@@ -41,58 +48,63 @@ def _rights_text(role: int, account: str, firm: str) -> str:
     return f"{_ROLES.get(role, role)} {f'of firm {firm}' if firm else where}"
 
 
-def _user_rows(state: ExchangeState, command: Command) -> list[str]:
-    _, name, account, role, *_ = command
-    rights = _rights_text(role, account, users.firm_in(command))
-    return [f"user {name}: {rights}", *_end_rows(command[6:])]
+def _user_rows(state: ExchangeState, command: FullAddUser) -> list[str]:
+    rights = _rights_text(command.role, command.account, command.firm)
+    return [f"user {command.name}: {rights}", *_end_rows(command.key_end_s)]
 
 
-def _end_rows(ends_s: Command) -> list[str]:
+def _end_rows(end_s: int) -> list[str]:
     """The handler refuses an end that is out of range, and it may have no date."""
-    valid = (each for each in ends_s if 0 < each < LAST_KEY_END_S)
-    return [f"the API key expires at {time_text(each * 10**9)}" for each in valid]
+    if not 0 < end_s < LAST_KEY_END_S:
+        return []
+    return [f"the API key expires at {time_text(end_s * 10**9)}"]
 
 
-def _role_text(name: str, role: int, account: str, firm: str) -> str:
-    where = f" --account {account}" * bool(account) + f" --firm {firm}" * bool(firm)
-    return f"users role {name} {_ROLES.get(role, role)}{where}"
+def _link_text(command: LinkUser) -> str:
+    return f"users link {command.name} {command.subject} --issuer {command.issuer}"
 
 
-def _role_rows(state: ExchangeState, command: Command) -> Iterator[str]:
-    if (user := state.users.get(command[1])) is not None:
+def _role_text(command: SetUserRole) -> str:
+    firm = command.firm
+    where = f" --account {command.account}" * bool(command.account) + f" --firm {firm}" * bool(firm)
+    return f"users role {command.name} {_ROLES.get(command.role, command.role)}{where}"
+
+
+def _role_rows(state: ExchangeState, command: SetUserRole) -> Iterator[str]:
+    if (user := state.users.get(command.name)) is not None:
         yield f"user {user.name} was {_rights_text(*user.rights)}"
         if user.keys:
-            stay = command[3:] in (("", ""), (user.account, user.firm))
+            stay = (command.account, command.firm) in (("", ""), (user.account, user.firm))
             fate = "get the new role" if stay else "are revoked"
             yield f"the API keys {fate}: {' '.join(key_id for key_id, _ in user.keys)}"
 
 
-def _check_role(state: ExchangeState, command: Command) -> None:
+def _check_role(state: ExchangeState, command: SetUserRole) -> None:
     users.with_new_role(state, command)
     persons.check_promotion(state, command)
 
 
-def _only_stops_trading(state: ExchangeState, command: Command) -> bool:
-    user = state.users.get(command[1])
+def _only_stops_trading(state: ExchangeState, command: SetUserRole) -> bool:
+    user = state.users.get(command.name)
     is_trader = user is not None and user.role == UserRole.TRADER
-    return is_trader and command[2:] == (UserRole.VIEWER, "", "")
+    return is_trader and command.role == UserRole.VIEWER and not (command.account or command.firm)
 
 
-def _is_about_the_user(command: Command, waiting: Command) -> bool:
-    return waiting[0] in _OF_ONE_PERSON and waiting[1] == command[1]
+def _is_about_the_user(done: SetUserRole | RevokeUser, waiting: Record) -> bool:
+    return isinstance(waiting, _OfOnePerson) and waiting.name == done.name
 
 
-def _check_user(state: ExchangeState, command: Command) -> None:
+def _check_user(state: ExchangeState, command: FullAddUser) -> None:
     users.check_firm(state, command)
-    name = command[1]  # the handler refuses one that is not printable
+    name = command.name  # the handler refuses one that is not printable
     if name.isprintable() and (problem := state.users.problem_of_name(name)):
         raise RefusedError(problem)
 
 
-def _controls_nobody(state: ExchangeState, command: Command) -> bool:
+def _controls_nobody(state: ExchangeState, command: RevokeUser) -> bool:
     """One operator may revoke a user of a member or a viewer, but no other operator and no
     compliance officer."""
-    user = state.users.get(command[1])
+    user = state.users.get(command.name)
     return user is None or user.role not in STAFF_ROLES
 
 
@@ -109,16 +121,16 @@ COMMANDS: Final = (
     OperatorCommand(
         kind=CommandKind.ADD_USER_KEY,
         handler=users.add_user_key,
-        text=lambda name, key, end_s=0: f"users key {name}",
+        text=lambda command: f"users key {command.name}",
         alone=False,
         audience=Audience.ALL_ROLES,
         check=users.check_user,
-        rows=lambda state, command: _end_rows(command[3:]),
+        rows=lambda state, command: _end_rows(command.key_end_s),
     ),
     OperatorCommand(
         kind=CommandKind.SET_PASSWORD,
         handler=users.set_password,
-        text=lambda name, password: f"users password {name}",
+        text=lambda command: f"users password {command.name}",
         alone=False,
         audience=Audience.ALL_ROLES,
         check=users.check_user,
@@ -126,7 +138,7 @@ COMMANDS: Final = (
     OperatorCommand(
         kind=CommandKind.RESET_FACTOR,
         handler=logins.reset_factor,
-        text=lambda name: f"users reset-factor {name}",
+        text=lambda command: f"users reset-factor {command.name}",
         alone=False,
         audience=Audience.ALL_ROLES,
         senders=Sender.VERBS | Sender.PAGE,
@@ -136,7 +148,7 @@ COMMANDS: Final = (
     OperatorCommand(
         kind=CommandKind.LINK_USER,
         handler=logins.link_user,
-        text=lambda name, issuer, subject: f"users link {name} {subject} --issuer {issuer}",
+        text=_link_text,
         alone=False,
         audience=Audience.STAFF,  # a subject may be a mail address
         check=logins.check_link,
@@ -145,11 +157,11 @@ COMMANDS: Final = (
     OperatorCommand(
         kind=CommandKind.SET_RATE_CLASS,
         handler=logins.set_rate_class,
-        text=lambda name, rate_class: f"users class {name} {rate_class or '--of-role'}",
+        text=lambda command: f"users class {command.name} {command.rate_class or '--of-role'}",
         alone=False,
         audience=Audience.ALL_ROLES,
         check=logins.check_rate_class,
-        overtakes=lambda command, waiting: waiting[:2] == command[:2],
+        subject=lambda command: command.name,
         is_idempotent=True,
     ),
     OperatorCommand(
@@ -166,7 +178,7 @@ COMMANDS: Final = (
     OperatorCommand(
         kind=CommandKind.REVOKE_USER,
         handler=users.revoke_user,
-        text=lambda name: f"users revoke {name}",
+        text=lambda command: f"users revoke {command.name}",
         alone=_controls_nobody,
         audience=Audience.ALL_ROLES,
         overtakes=_is_about_the_user,
@@ -175,7 +187,7 @@ COMMANDS: Final = (
     OperatorCommand(
         kind=CommandKind.REVOKE_USER_KEY,
         handler=users.revoke_user_key,
-        text=lambda key_id: f"users revoke --key {key_id}",
+        text=lambda command: f"users revoke --key {command.key_id}",
         alone=True,
         audience=Audience.ALL_ROLES,
     ),

@@ -17,7 +17,7 @@ from replicated_exchange.oms.accounts.fees import Fees
 from replicated_exchange.oms.accounts.ledger import Ledger
 from replicated_exchange.oms.accounts.limits import NO_LIMITS, AccountType, Limits, Scope, Setter
 from replicated_exchange.oms.accounts.margin import ONE_RATE, MarginRules, OwnMargin
-from replicated_exchange.oms.commands import Command, SetClearingRules
+from replicated_exchange.oms.commands import Command, SetClearingRules, StartLedger
 from replicated_exchange.oms.commands import CommandKind as Kind
 from replicated_exchange.oms.events import Event, EventKind
 from replicated_exchange.oms.events.kyc import KycState
@@ -108,7 +108,7 @@ def _limits_of(state: ExchangeState, scope: int, name: str) -> _AllLimits:
 
 def _ledger(state: ExchangeState, revalue_ns: int | None) -> Iterator[Event]:
     if state.ledger is None and revalue_ns is not None:
-        command = int(Kind.START_LEDGER), revalue_ns, ()
+        command = StartLedger(Kind.START_LEDGER, revalue_ns, accounts=())
         yield from follow(state, command, lambda: accounts.open_ledger(state, command))
 
 

@@ -6,6 +6,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
+from replicated_exchange.oms import wire
 from replicated_exchange.oms.accounts.corporate_action_entitlements import ActionKind, ActionTerms
 from replicated_exchange.oms.events import ChangeEnding, Event, EventKind
 from replicated_exchange.oms.operators.indices import counts_shares_of
@@ -125,7 +126,7 @@ def _drop_proposals(state: ExchangeState, terms: ActionTerms) -> list[Event]:
     symbol = outdated.get(terms.action, "")
     events: list[Event] = []
     for number, proposal in state.proposals.pending(state.last_time_ns) if symbol else ():
-        if counts_shares_of(proposal.command, symbol):
+        if counts_shares_of(wire.read_command(proposal.command), symbol):
             del state.proposals.waiting[number]
             ending = proposal.operator, int(ChangeEnding.OVERTAKEN)
             events.append((int(EventKind.CHANGE_ENDED), "", number, *ending))

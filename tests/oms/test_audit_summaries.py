@@ -65,7 +65,7 @@ TABLES = {
     Kind.CHANGE_INSTRUMENTS: ((rows(TWO, None, 5, None, None),), TWO),
     Kind.SET_SECURITIES: ((rows(TWO, "Tech", None, None, None),), TWO),
     Kind.SET_ROUTING: ((True, 5_000, rows(("EAST", "WEST"), 3_000, 0)), ("EAST", "WEST")),
-    Kind.BUST_TRADES: ((tuple(map(side, ACCOUNTS)), ()), ("trade 1", "LONG", "SHORT", "AAPL")),
+    Kind.BUST_TRADES: ((tuple(map(side, ACCOUNTS)), (), ""), ("trade 1", "LONG", "SHORT", "AAPL")),
     Kind.ADD_USER: (("ann", "LONG", 2, ("hash", "K1", bytes(32))), ("ann", "LONG")),
     Kind.NOTE_CLEARING: (TEXTS[Kind.NOTE_CLEARING][0], ("A", "AAPL", "bank")),
     Kind.NOTE_SURVEILLANCE: (TEXTS[Kind.NOTE_SURVEILLANCE][0], ("layering-7",)),

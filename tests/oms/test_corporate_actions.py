@@ -167,7 +167,7 @@ def results(exchange, session="L"):
     ids=["dividend", "cash merger", "expiry", "shares and cash", "only a part of a share"],
 )
 def test_the_cash_of_an_action_is_a_realized_result(exchange, action, expected):
-    terms, _ = terms_in((CommandKind.CONVERT_SHARES, "AAPL", *action))
+    terms, _ = terms_in(ConvertShares(CommandKind.CONVERT_SHARES, "AAPL", *action))
     exchange.do(CommandKind.APPLY_CORPORATE_ACTION, *terms, True)
     assert results(exchange) == expected
     opposite = {symbol: (-cost, -result) for symbol, (cost, result) in expected.items()}

@@ -23,6 +23,7 @@ from debt_lab import (
 )
 
 from replicated_exchange.matching.types import BUY
+from replicated_exchange.oms import wire
 from replicated_exchange.oms.commands import CommandKind, SetClearingRules, SetMarginRules
 from replicated_exchange.oms.operators.table import DECLARED
 from replicated_exchange.posttrade.clearing import fails, inputs
@@ -165,8 +166,8 @@ def test_a_close_out_counts_the_trades_under_way(close_out):
     assert inputs.objection_to(state, rest) == inputs.objection_to(state, more, force=True) == ""
     assert "of more than 51 needs" in inputs.objection_to(state, more)
     for given, count in ((rest, 0), (more, 1)):  # the second operator gets a warning
-        command = command_of(given, "")
-        assert len([*DECLARED[command[0]].rows(lab.machine.state, command)]) == count
+        command = wire.read_command(command_of(given, ""))
+        assert len([*DECLARED[command.kind].rows(lab.machine.state, command)]) == count
 
 
 # --- loans ----------------------------------------------------------------------------------------
