@@ -16,6 +16,13 @@ Numbered: TypeAlias = Sequence[tuple[int, Event]]
 """(event_seq, event) in the order of the log."""
 
 
+def owner_of(event: Event) -> str:
+    """The session that an event belongs to. All kinds have it in the same place, so a gateway can
+    sort an event without converting it, even one that only a newer node knows."""
+    owner: str = event[1]
+    return owner
+
+
 class WithWebSessions(dict[str, list[Reader]]):
     """An audience in which the readers of ALL_WEB_SESSIONS also get each web session that no reader
     names. They name the web sessions that others do."""
@@ -42,7 +49,8 @@ def events_by_reader(
         return events.deliver(0, audience, [], NumberedEvents)
     parts: dict[Reader, list[tuple[int, Event]]] = {}
     for numbered in events:
-        owner = numbered[1][1]
+        _, event = numbered
+        owner = owner_of(event)
         for reader in audience.get(owner, ()) if type(audience) is dict else audience[owner]:
             parts.setdefault(reader, []).append(numbered)
     return parts

@@ -6,14 +6,11 @@ from __future__ import annotations
 from typing import Final
 
 from replicated_exchange.cluster.client import ConnectionState
+from replicated_exchange.oms import wire
 from replicated_exchange.oms.commands import (
     NO_DAY,
-    ChangeOrder,
-    ClosePosition,
     Command,
     CommandKind,
-    EnterLinkedOrders,
-    EnterNotionalOrder,
 )
 
 TICKS_PER_S: Final = 10
@@ -25,18 +22,20 @@ _STALE_TICKS: Final = 5 * TICKS_PER_S
 
 _LATE: Final = {
     int(CommandKind.ENTER_ORDER): int(CommandKind.ENTER_LATE_ORDER),
+    int(CommandKind.ENTER_FILLED_ORDER): int(CommandKind.ENTER_LATE_ORDER),
     int(CommandKind.REPLACE_ORDER): int(CommandKind.REPLACE_BY_LATE_ORDER),
 }
 _NUMBERED: Final = (
     int(CommandKind.ENTER_NUMBERED_ORDER),
     int(CommandKind.REPLACE_NUMBERED_ORDER),
 )
-_IS_LATE_AT: Final = {
-    int(CommandKind.CHANGE_ORDER): ChangeOrder._fields.index("is_late"),
-    int(CommandKind.CLOSE_POSITION): ClosePosition._fields.index("is_late"),
-    int(CommandKind.ENTER_LINKED_ORDERS): EnterLinkedOrders._fields.index("is_late"),
-    int(CommandKind.ENTER_NOTIONAL_ORDER): EnterNotionalOrder._fields.index("is_late"),
-}
+_WITH_IS_LATE: Final = (
+    int(CommandKind.CHANGE_ORDER),
+    int(CommandKind.CLOSE_POSITION),
+    int(CommandKind.ENTER_LINKED_ORDERS),
+    int(CommandKind.ENTER_NOTIONAL_ORDER),
+)
+_EXPIRING: Final = frozenset((*_LATE, *_NUMBERED, *_WITH_IS_LATE))
 
 
 def expire_stale(command: Command) -> Command:
@@ -44,15 +43,19 @@ def expire_stale(command: Command) -> Command:
     order or replace. It ignores a numbered one, because an OUCH client resends unanswered requests.
     """
     kind = command[0]
+    if kind not in _EXPIRING:
+        return command
+    # A record would get defaults, but the substitute must have only the fields that were sent.
+    fields = dict(zip(wire.COMMAND_CLASSES[kind]._fields, command, strict=False))
     if kind in _NUMBERED:
-        _, session, channel, *others = command
-        return (kind, session, channel | NO_DAY, *others)
+        fields["channel"] |= NO_DAY
+    elif kind in _WITH_IS_LATE:
+        fields["is_late"] = 1
+    else:
+        fields["kind"] = _LATE[kind]
     if kind == CommandKind.ENTER_FILLED_ORDER:
-        _, session, _, _, *order = command
-        return (int(CommandKind.ENTER_LATE_ORDER), session, *order)
-    if (at := _IS_LATE_AT.get(kind)) is not None:
-        return (*command[:at], 1, *command[at + 1 :])
-    return (_LATE.get(kind, kind), *command[1:])
+        del fields["fault_number"], fields["fill_quantity"]
+    return tuple(fields.values())
 
 
 class OutageMonitor:

@@ -19,9 +19,9 @@ from typing import Any, Final, NamedTuple
 from replicated_exchange.cluster.client import ClusterClient, ConnectionState
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.gateway import grants
+from replicated_exchange.gateway.audience import owner_of
 from replicated_exchange.gateway.control import Refused, ReloadAnswer
 from replicated_exchange.gateway.order_entry import BaseOrderEntry, PastEvent
-from replicated_exchange.oms.events.table import decode
 
 _CREDENTIALS: Final = (
     "username",
@@ -146,7 +146,7 @@ class Reloader:
         new = tuple(each for each in entry.owners_of(clients) if each not in self._followed)
         past = await self._past_events(new, is_starting) if new else []
         # A group may include sessions that the gateway follows already.
-        past = [each for each in past if decode(each.event).owner not in self._followed]
+        past = [each for each in past if owner_of(each.event) not in self._followed]
         if entry.is_abandoned:
             raise Refused("the gateway is stopping")
         with self._stopping_on_failure():

@@ -38,7 +38,7 @@ from __future__ import annotations
 from bisect import bisect_right
 from collections.abc import Iterable, Sequence
 from functools import partial
-from typing import Any, Final, NamedTuple
+from typing import Any, Final, NamedTuple, NotRequired, TypedDict
 
 from replicated_exchange import native
 from replicated_exchange.cluster.gaps import Gap, Gaps, base_of
@@ -46,6 +46,7 @@ from replicated_exchange.cluster.interface import AppliedBatch
 from replicated_exchange.matching.types import Side
 from replicated_exchange.native.events import PackedEvents
 from replicated_exchange.oms import events as e
+from replicated_exchange.oms import wire
 from replicated_exchange.oms.events import (
     Event,
     EventKind,
@@ -54,6 +55,7 @@ from replicated_exchange.oms.events import (
     TradingState,
 )
 from replicated_exchange.oms.events.codes import ADDING
+from replicated_exchange.oms.events.table import decode
 from replicated_exchange.oms.version import CURRENT_RULES, RULES
 from replicated_exchange.protocols import itch50
 from replicated_exchange.protocols import itch50_messages as m
@@ -104,23 +106,26 @@ _BOOK_DELETED = int(EventKind.BOOK_DELETED)
 _BOOK_REPLACED = int(EventKind.BOOK_REPLACED)
 _EXCHANGE_RESTORED = int(EventKind.EXCHANGE_RESTORED)
 _ADDED = int(Liquidity.ADDED)
-_RARE: dict[int, type] = {
-    int(EventKind.BOOK_EXECUTED): e.BookExecuted,
-    int(EventKind.AUCTION_EXECUTED): e.AuctionExecuted,
-    int(EventKind.AUCTION_INDICATED): e.AuctionIndicated,
-    int(EventKind.AUCTION_COLLAR_SET): e.AuctionCollarSet,
-    int(EventKind.INSTRUMENT_ADDED): e.InstrumentAdded,
-    int(EventKind.TRADING_ACTION): e.TradingAction,
-    int(EventKind.SYSTEM_EVENT): e.SystemEvent,
-    int(EventKind.SHORT_SALES_RESTRICTED): e.ShortSalesRestricted,
-    int(EventKind.TRADE_BUSTED): e.TradeBusted,
-    int(EventKind.CIRCUIT_BREAKERS_SET): e.CircuitBreakersSet,
-    int(EventKind.CIRCUIT_BREAKER_TRIPPED): e.CircuitBreakerTripped,
-    int(EventKind.OPERATOR_ACTED): e.OperatorActed,
-    int(EventKind.TASK_PROGRESSED): e.TaskProgressed,
-    int(EventKind.SHARES_CONVERTED): e.SharesConverted,
-    int(EventKind.CORPORATE_ACTION_APPLIED): e.CorporateActionApplied,
-}
+_RARE = frozenset(
+    int(kind)
+    for kind in (
+        EventKind.BOOK_EXECUTED,
+        EventKind.AUCTION_EXECUTED,
+        EventKind.AUCTION_INDICATED,
+        EventKind.AUCTION_COLLAR_SET,
+        EventKind.INSTRUMENT_ADDED,
+        EventKind.TRADING_ACTION,
+        EventKind.SYSTEM_EVENT,
+        EventKind.SHORT_SALES_RESTRICTED,
+        EventKind.TRADE_BUSTED,
+        EventKind.CIRCUIT_BREAKERS_SET,
+        EventKind.CIRCUIT_BREAKER_TRIPPED,
+        EventKind.OPERATOR_ACTED,
+        EventKind.TASK_PROGRESSED,
+        EventKind.SHARES_CONVERTED,
+        EventKind.CORPORATE_ACTION_APPLIED,
+    )
+)
 _REVISING = (
     e.OperatorActed,
     e.TaskProgressed,
@@ -130,14 +135,7 @@ _REVISING = (
     e.SystemEvent,
 )
 """The events with which an instrument may change in a way that the messages do not show."""
-_LAST_QTY = e.OrderExecuted._fields.index("last_qty")
-_LAST_PRICE = e.OrderExecuted._fields.index("last_price")
-_MATCH_NUMBER = e.OrderExecuted._fields.index("match_number")
-_LIQUIDITY = e.OrderExecuted._fields.index("liquidity")
-_LAST_ORDER_ID = e.ExchangeRestored._fields.index("last_order_id")
 _PRICE_OF_INDEX = 10_000  # parts per million to Price(8), where 1,000,000 is 100.00000000
-_SYMBOL = e.OrderExecuted._fields.index("symbol")
-_REFERENCE = e.OrderExecuted._fields.index("order_reference_number")
 
 DATES_KEPT: Final = 1_000
 
@@ -198,6 +196,20 @@ class FeedDates:
         return bisect_right(self._entries, number, key=lambda entry: entry.number) - 1
 
 
+class FeedSnapshot(TypedDict):
+    """The state of a feed, as the snapshot of a node stores it."""
+
+    next_sequence_number: int
+    ended: bool
+    """Whether the day has ended."""
+    dates: NotRequired[list[list[int]]]
+    """The fields of each DatedMessage. Snapshots of the first release have no dates."""
+    instruments: list[list[int | str]]
+    """The stock locate and the symbol of each instrument."""
+    gaps: NotRequired[list[list[int]]]
+    """The gaps in the numbers of the messages, if there are any."""
+
+
 class ItchFeed:
     """Turns batches into messages and counts them. Message numbers start at 1."""
 
@@ -230,35 +242,58 @@ class ItchFeed:
             messages, frequent = native.core.Blocks(), native.core.itch_messages
             events = events.left_by(partial(frequent, time_ns, stocks, self._locates, messages))
         append = messages.append
-        # Frequent events are inlined: every node runs this for every event, and a call costs as
-        # much as the work.
+        # Frequent events are inlined: a node without the compiled core runs this for every event.
         for event in events:
             kind = event[0]
             if kind == _BOOK_ADDED:
-                _, _, locate, reference, side, quantity, price = event
-                stock = stocks[locate]
-                append(
-                    pack_add_order(
-                        b"A", locate, timestamp, reference, _SIDES[side], quantity, stock, price
-                    )
+                added = wire.read(e.BookAdded, event)
+                message = pack_add_order(
+                    b"A",
+                    added.stock_locate,
+                    timestamp,
+                    added.order_reference_number,
+                    _SIDES[added.side],
+                    added.quantity,
+                    stocks[added.stock_locate],
+                    added.price,
                 )
+                append(message)
             elif kind == _BOOK_DELETED:
-                _, _, locate, reference = event
-                append(pack_order_delete(b"D", locate, timestamp, reference))
+                deleted = wire.read(e.BookDeleted, event)
+                reference = deleted.order_reference_number
+                append(pack_order_delete(b"D", deleted.stock_locate, timestamp, reference))
             elif kind == _ORDER_EXECUTED:
-                if event[_LIQUIDITY] in ADDING:
-                    append(self._order_executed(event, timestamp))
+                executed = wire.read(e.OrderExecuted, event)
+                if executed.liquidity in ADDING:
+                    append(self._order_executed(executed, timestamp))
             elif kind == _BOOK_REPLACED:
-                _, _, locate, original, new, quantity, price = event
-                append(pack_order_replace(b"U", locate, timestamp, original, new, quantity, price))
+                replaced = wire.read(e.BookReplaced, event)
+                message = pack_order_replace(
+                    b"U",
+                    replaced.stock_locate,
+                    timestamp,
+                    replaced.original_reference_number,
+                    replaced.new_reference_number,
+                    replaced.quantity,
+                    replaced.price,
+                )
+                append(message)
             elif kind == _BOOK_REDUCED:
-                _, _, locate, reference, canceled = event
-                append(pack_order_cancel(b"X", locate, timestamp, reference, canceled))
+                reduced = wire.read(e.BookReduced, event)
+                message = pack_order_cancel(
+                    b"X",
+                    reduced.stock_locate,
+                    timestamp,
+                    reduced.order_reference_number,
+                    reduced.canceled_qty,
+                )
+                append(message)
             elif kind in _RARE:
-                for message in self._rare(_RARE[kind](*event), time_ns):
-                    append(itch50.encode(message))
+                for each in self._rare(decode(event), time_ns):
+                    append(itch50.encode(each))
             elif kind == _EXCHANGE_RESTORED:  # the first event of its batch
-                self._skip_to(batch.first_event_seq - base_of(event[_LAST_ORDER_ID]))
+                restored = wire.read(e.ExchangeRestored, event)
+                self._skip_to(batch.first_event_seq - base_of(restored.last_order_id))
         if messages:
             day = batch.time_ns // itch50.NS_PER_DAY
             if day != self.dates.last_day or self._day_starts:
@@ -276,15 +311,16 @@ class ItchFeed:
             self.gaps.add(Gap(self.next_sequence_number - 1, number))
             self.next_sequence_number = number
 
-    def snapshot(self) -> dict[str, Any]:
-        """Return the feed's state: the next number, whether the day has ended, (locate, symbol) of
-        every instrument, the dates of the messages, and the gaps in their numbers."""
-        return {
+    def snapshot(self) -> FeedSnapshot:
+        state: FeedSnapshot = {
             "next_sequence_number": self.next_sequence_number,
             "ended": self._day_ended,
             "dates": [list(entry) for entry in self.dates.since(1)],
             "instruments": [[locate, symbol] for symbol, locate in self._locates.items()],
-        } | ({"gaps": [list(gap) for gap in self.gaps]} if self.gaps else {})
+        }
+        if self.gaps:
+            state["gaps"] = [list(gap) for gap in self.gaps]
+        return state
 
     def restore(self, state: Any) -> None:
         """Continue from a result of `snapshot`; None: from the first message."""
@@ -312,39 +348,44 @@ class ItchFeed:
             self.dates.append(DatedMessage(number, day, True))
         self._day_starts = False
 
-    def _order_executed(self, event: Event, timestamp: bytes) -> bytes:
+    def _order_executed(self, event: e.OrderExecuted, timestamp: bytes) -> bytes:
         """Return the message for the resting side of a trade."""
-        locate = self._locates[event[_SYMBOL]]
-        quantity, match = event[_LAST_QTY], event[_MATCH_NUMBER]
-        if event[_LIQUIDITY] == _ADDED:
-            reference = event[_REFERENCE]
+        locate = self._locates[event.symbol]
+        quantity = event.last_qty
+        match = event.match_number
+        if event.liquidity == _ADDED:
+            reference = event.order_reference_number
             return pack_order_executed(b"E", locate, timestamp, reference, quantity, match)
         # P reveals neither the side nor the number of the hidden order (since 2014).
-        stock, price = self._stocks[locate], event[_LAST_PRICE]
-        return pack_trade(b"P", locate, timestamp, 0, b"B", quantity, stock, price, match)
+        stock = self._stocks[locate]
+        return pack_trade(
+            b"P", locate, timestamp, 0, b"B", quantity, stock, event.last_price, match
+        )
 
-    def _rare(self, event: Event, time: int) -> Sequence[Message]:
-        """The messages of an event of the _RARE classes."""
+    def _rare(self, event: wire.EventRecord, time: int) -> Sequence[Message]:
+        """The messages of an event of the _RARE kinds."""
         self.revisions += isinstance(event, _REVISING)
         match event:
-            case e.BookExecuted():
-                _, _, locate, order, qty, price, number = event
-                return [m.OrderExecutedWithPrice(locate, 0, time, order, qty, number, "N", price)]
-            case e.AuctionExecuted(_, _, locate, symbol, shares, price, number, auction):
-                cross = CROSS_TYPES[TradingState(auction)]
-                return [m.CrossTrade(locate, 0, time, shares, symbol, price, number, cross)]
+            case e.BookExecuted(stock_locate=locate, order_reference_number=reference):
+                trade = event.quantity, event.match_number, "N", event.price
+                return [m.OrderExecutedWithPrice(locate, 0, time, reference, *trade)]
+            case e.AuctionExecuted(stock_locate=locate):
+                cross = CROSS_TYPES[TradingState(event.auction)]
+                auction = event.quantity, event.symbol, event.price, event.match_number
+                return [m.CrossTrade(locate, 0, time, *auction, cross)]
             case e.AuctionIndicated():
                 return [self._imbalance(event, time)]
-            case e.AuctionCollarSet(_, _, locate, symbol, price, low, high, extension):
-                return [m.LuldAuctionCollar(locate, 0, time, symbol, price, high, low, extension)]
+            case e.AuctionCollarSet(stock_locate=locate, symbol=symbol):
+                collar = event.reference_price, event.highest_price, event.lowest_price
+                return [m.LuldAuctionCollar(locate, 0, time, symbol, *collar, event.extension)]
             case e.InstrumentAdded(symbol=symbol, stock_locate=locate):
                 self._add_instrument(symbol, locate)
                 halted = m.StockTradingAction(locate, 0, time, symbol, "H", "", "")
                 return [directory_message(locate, time, symbol, event.lot_size), halted]
-            case e.TradingAction(_, _, symbol, locate, state, reason) if (
+            case e.TradingAction(symbol=symbol, stock_locate=locate, trading_state=state) if (
                 locate in self._stocks or not self._rules.feed_omits_unannounced_instruments
             ):
-                return [trading_action_message(locate, time, symbol, state, reason)]
+                return [trading_action_message(locate, time, symbol, state, event.reason)]
             case e.SystemEvent():
                 return [m.SystemEvent(0, 0, time, code) for code in self._system_codes(event.code)]
             # After the end of the day, the next day publishes the restriction.
@@ -353,31 +394,33 @@ class ItchFeed:
                 return [m.RegShoRestriction(event.stock_locate, 0, time, event.symbol, action)]
             case e.TradeBusted():
                 return [m.BrokenTrade(event.stock_locate, 0, time, event.match_number)]
-            case e.CircuitBreakersSet(_, _, level_1, level_2, level_3):
-                prices = [level * _PRICE_OF_INDEX for level in (level_1, level_2, level_3)]
+            case e.CircuitBreakersSet():
+                levels = event.level_1, event.level_2, event.level_3
+                prices = [level * _PRICE_OF_INDEX for level in levels]
                 return [m.MwcbDeclineLevel(0, 0, time, *prices)]
-            case e.CircuitBreakerTripped(_, _, level):
+            case e.CircuitBreakerTripped(level=level):
                 return [m.MwcbStatus(0, 0, time, str(level))]
         return []
 
     def _imbalance(self, event: e.AuctionIndicated, timestamp: int) -> m.NetOrderImbalance:
-        _, _, locate, symbol, paired, imbalance, price, reference, auction = event
-        direction = "B" if imbalance > 0 else "S" if imbalance < 0 else "N" if paired else "O"
+        if event.imbalance_qty:
+            direction = "B" if event.imbalance_qty > 0 else "S"
+        else:
+            direction = "N" if event.paired_qty else "O"
+        shows_price = self._rules.feed_indicates_the_paired_price
         return m.NetOrderImbalance(
-            stock_locate=locate,
+            stock_locate=event.stock_locate,
             tracking_number=0,
             timestamp=timestamp,
-            paired_shares=paired,
-            imbalance_shares=abs(imbalance),
+            paired_shares=event.paired_qty,
+            imbalance_shares=abs(event.imbalance_qty),
             imbalance_direction=direction,
-            stock=symbol,
-            far_price=price,
-            near_price=price,
-            current_reference_price=price
-            if self._rules.feed_indicates_the_paired_price
-            else reference,
-            cross_type=CROSS_TYPES[TradingState(auction)],
-            price_variation_indicator=_price_variation(price, reference),
+            stock=event.symbol,
+            far_price=event.price,
+            near_price=event.price,
+            current_reference_price=event.price if shows_price else event.reference_price,
+            cross_type=CROSS_TYPES[TradingState(event.auction)],
+            price_variation_indicator=_price_variation(event.price, event.reference_price),
         )
 
     def _add_instrument(self, symbol: str, locate: int) -> None:

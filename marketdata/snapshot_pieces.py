@@ -115,9 +115,20 @@ def _describe(state: ExchangeState) -> Iterator[Event | None]:
         while orders:
             order = orders.popleft()
             yield book_added(order, locate) if listing.is_displayed(order) else None
-        day = statistics_of_today(state, listing).values()
-        head = (EventKind.INSTRUMENT_DAY_ENDED, "", locate, listing.symbol)
-        yield e.InstrumentDayEnded(*head, *day, listing.last_price)
+        day = statistics_of_today(state, listing)
+        yield e.InstrumentDayEnded(
+            EventKind.INSTRUMENT_DAY_ENDED,
+            "",
+            locate,
+            listing.symbol,
+            day.open_price,
+            day.high_price,
+            day.low_price,
+            day.volume,
+            day.value,
+            day.trade_count,
+            listing.last_price,
+        )
 
 
 def _system_events(state: ExchangeState) -> list[SystemEventCode]:

@@ -7,7 +7,8 @@ from operator import itemgetter
 from typing import Any, Final, TypeAlias
 
 from replicated_exchange.gateway.all_partitions.nodes import Partitions, local_number
-from replicated_exchange.oms.commands import HOME, CommandKind
+from replicated_exchange.oms import wire
+from replicated_exchange.oms.commands import HOME, CommandKind, FullTransferAssets
 from replicated_exchange.oms.queries import catalog
 from replicated_exchange.oms.queries.partition_sums import Row, account, sub_account
 from replicated_exchange.oms.queries.query import Answer, Query, Values, Where
@@ -66,7 +67,7 @@ async def _accounts(partitions: Partitions, query: _AnyQuery, *values: int | str
     first, page = await _of_first_there(partitions, query, *values)
     names = [row["account"] for row in page["accounts"]]
 
-    async def read(number: int) -> dict[str, Any]:
+    async def read(number: int) -> dict[str, Row]:
         asked = number != first
         rows = (
             await partitions.ask(number, catalog.ACCOUNT_ROWS, *names)
@@ -117,8 +118,11 @@ async def _action_effect(partitions: Partitions, query: _AnyQuery, *terms: Any) 
 
 async def _payment(partitions: Partitions, query: _AnyQuery, *fields: Any) -> Any:
     """The rows of an import must be of one partition."""
-    places = {CommandKind.ADJUST_POSITIONS: 2, CommandKind.TRANSFER_ASSETS: 4}
-    symbol = fields[places[fields[0]]] if fields[0] in places else ""
+    symbol = ""
+    if fields[0] == CommandKind.TRANSFER_ASSETS:
+        symbol = wire.read(FullTransferAssets, fields).symbol
+    elif fields[0] == CommandKind.ADJUST_POSITIONS:  # the cells of its rows follow in turn
+        _, _account_name, symbol, *_ = fields
     number = await partitions.of_symbol(symbol) if symbol else HOME
     return await partitions.ask(number, query, *fields)
 

@@ -21,8 +21,29 @@ from replicated_exchange.gateway.all_partitions.nodes import (
     local_number,
     unique_number,
 )
-from replicated_exchange.oms.commands import HOME, Command, CommandKind
-from replicated_exchange.oms.events import CancelReason, Event, EventKind, OrderCanceled
+from replicated_exchange.oms import wire
+from replicated_exchange.oms.commands import (
+    HOME,
+    ApproveChange,
+    BustTrade,
+    CatchUp,
+    Command,
+    CommandKind,
+    CorrectFill,
+    FullEndDay,
+    ResolveChild,
+    SetStatus,
+    SetStatusAsFirm,
+)
+from replicated_exchange.oms.events import (
+    CancelReason,
+    ChangeProposed,
+    CommandRefused,
+    Event,
+    EventKind,
+    OrderCanceled,
+    StatusSet,
+)
 from replicated_exchange.oms.operators.outcomes import Outcome, TaskWatch, answer_to, result_of
 from replicated_exchange.oms.operators.reach import (
     Reach,
@@ -79,11 +100,10 @@ class Given:
     @property
     def events(self) -> list[Event]:
         """All events, as from one log. A ChangeProposed has its `unique_number`."""
-        proposed = EventKind.CHANGE_PROPOSED
         return [
-            (*each[:2], unique_number(n, each[2]), *each[3:]) if each[0] == proposed else each
-            for n, events in (*self.answers.items(), *self.effects.items())
-            for each in events
+            _with_unique_number(number, event)
+            for number, events in (*self.answers.items(), *self.effects.items())
+            for event in events
         ]
 
     def missing_text(self) -> str:
@@ -96,6 +116,13 @@ class Given:
         if self.stopped >= self.missing.keys():
             meanwhile = "nothing trades there"
         return f"the command has not reached {reasons}. {later} afterwards. Until then, {meanwhile}"
+
+
+def _with_unique_number(partition: int, event: Event) -> Event:
+    if event[0] != EventKind.CHANGE_PROPOSED:
+        return event
+    proposed = wire.read(ChangeProposed, event)
+    return proposed._replace(number=unique_number(partition, proposed.number))
 
 
 class _Refused(Exception):
@@ -173,7 +200,7 @@ async def give(
         if closes:
             # Under four-eyes approval, a partition cannot take one operator's word for an approval
             # elsewhere. A partition without a relay then gets CatchUp, which only stops it.
-            stop = (int(CommandKind.CATCH_UP),)
+            stop = CatchUp(int(CommandKind.CATCH_UP))
             given.stopped = {*await _directly(partitions, late.keys() - has_it, stop, submit)}
         for number in sorted(starts.keys() - given.missing.keys()):
             with suppress(*AWAY, ClientRefused):  # the command has succeeded all the same
@@ -209,7 +236,8 @@ async def _end_day(partitions: Partitions, command: Command, submit: _Submit) ->
         with suppress(*AWAY):
             if ended_ns := (await partitions.ask(first, catalog.PARTITION)).get("day_ended_ns"):
                 others = partitions.nodes.keys() - {first}
-                found = await _directly(partitions, others, (*command, ended_ns), submit)
+                with_time = FullEndDay(int(CommandKind.END_DAY), ended_ns)
+                found = await _directly(partitions, others, with_time, submit)
                 answers |= {n: each for n, each in found.items() if result_of(each).has_effect}
     return Given(answers)
 
@@ -230,7 +258,7 @@ async def _directly(
 
 
 def _refusal(problem: str) -> Event:
-    return int(EventKind.COMMAND_REFUSED), "", problem
+    return CommandRefused(int(EventKind.COMMAND_REFUSED), "", problem)
 
 
 class _Route(NamedTuple):
@@ -244,15 +272,16 @@ async def _route(partitions: Partitions, command: Command) -> _Route:
         return _Route({HOME: command}, True)
     reach, only, kind = reach_of(command), partitions.only, command[0]
     if kind == CommandKind.APPROVE_CHANGE:
-        partition, number = local_number(command[1])
+        approval = wire.read(ApproveChange, command)
+        partition, number = local_number(approval.number)
         if partition not in partitions.nodes:
             raise _Refused(f"there is no partition {partition}")
         found = await partitions.ask(partition, catalog.PROPOSAL, number)
         is_shared = bool(found and found["is_followed"])
-        closes = bool(command[2] and found and found.get("closes_market"))
-        return _Route({partition: (kind, number, command[2])}, is_shared, closes)
+        closes = bool(approval.is_approved and found and found.get("closes_market"))
+        return _Route({partition: approval._replace(number=number)}, is_shared, closes)
     if kind in _BY_NUMBER:
-        return _Route({partitions.of_number(command[1]): command}, False)
+        return _Route({partitions.of_number(_named_number(command)): command}, False)
     if reach == Reach.HALT and only is not None:
         raise _Refused("this holds in all partitions: leave out --partition, or name instruments")
     if reach == Reach.HALT and may_be_halt(command):
@@ -272,6 +301,17 @@ async def _route(partitions: Partitions, command: Command) -> _Route:
         if taken := {row[0] for row in indices} & {*symbols}:
             raise _Refused(f"{min(taken)} is an index: give the instrument another symbol")
     return _Route(parts or {only or HOME: command}, is_followed(command), closes_market(command))
+
+
+def _named_number(command: Command) -> int:
+    """The number in a command of _BY_NUMBER. Each partition has its own range of them."""
+    record = wire.read_command(command)
+    if isinstance(record, BustTrade):
+        return record.match_number
+    if isinstance(record, ResolveChild):
+        return record.child_id
+    assert isinstance(record, CorrectFill), f"{record} names no number"
+    return record.fill_number
 
 
 async def _with_unread_stops(partitions: Partitions, others: list[int]) -> dict[int, str]:
@@ -313,10 +353,9 @@ def _name_refusers(given: Given) -> None:
     taken = [n for n, each in given.answers.items() if result_of(each).outcome != Outcome.REFUSED]
     for number, events in given.answers.items() if taken else ():
         after = f"(in partition {number}; {_named(taken)} taken the command)"
-        events[:] = [
-            _refusal(f"{each[2]} {after}") if each[0] == EventKind.COMMAND_REFUSED else each
-            for each in events
-        ]
+        for place, event in enumerate(events):
+            if event[0] == EventKind.COMMAND_REFUSED:
+                events[place] = _refusal(f"{wire.read(CommandRefused, event).problem} {after}")
 
 
 def _drop_refused_lowerings(given: Given) -> None:
@@ -399,7 +438,16 @@ async def _events_since(
 def _effects_of(command: Command, events: list[Event]) -> list[Event]:
     """A stop may arrive twice, and other parties get statuses and cancel orders meanwhile."""
     if command[0] == CommandKind.SET_FEES:
-        return [each for each in events if OrderCanceled(*each).reason == CancelReason.FEES_RAISED]
+        raised = CancelReason.FEES_RAISED
+        return [each for each in events if wire.read(OrderCanceled, each).reason == raised]
     if _EFFECTS[command[0]] != (EventKind.STATUS_SET,):
         return events
-    return [each for each in events if tuple(each[1:5]) == ("", *command[1:4])][:1]
+    asked = wire.read_command(command)
+    assert isinstance(asked, SetStatus | SetStatusAsFirm), f"{asked} sets no status"
+    for event in events:
+        status = wire.read(StatusSet, event)
+        party = status.scope, status.name, status.symbol
+        # Each session of the party gets a copy; the event without an owner is the record.
+        if not status.owner and party == (asked.scope, asked.name, asked.symbol):
+            return [event]
+    return []

@@ -51,6 +51,10 @@ class Comparison(NamedTuple):
     in_transit: list[Transit]
 
 
+_Copies: TypeAlias = dict[str, tuple[object, ...]]
+"""By name: the values of one topic in one partition, in the order of _FIELDS."""
+
+
 async def compare(partitions: Partitions, zone: str) -> Comparison:
     """Compare the partitions that answer. `zone` is that of exchange.toml, which a home of an
     earlier release uses in place of a replicated one.
@@ -107,10 +111,10 @@ async def _of_common_data(partitions: Partitions, zone: str) -> list[Difference]
     return differences
 
 
-async def _copies(partitions: Partitions, topic: Topic, zone: str) -> dict[int, dict[str, Any]]:
+async def _copies(partitions: Partitions, topic: Topic, zone: str) -> dict[int, _Copies]:
     """By partition: the values of a topic by name."""
 
-    async def read(number: int) -> dict[str, Any]:
+    async def read(number: int) -> _Copies:
         rows = dict(
             as_tuples((await partitions.ask_all(number, catalog.COMMON, int(topic)))["common"])
         )

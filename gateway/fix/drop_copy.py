@@ -31,6 +31,7 @@ from replicated_exchange.gateway.fix.order_entry import Backend
 from replicated_exchange.gateway.fix.session_layer.session import Received
 from replicated_exchange.gateway.fix.session_layer.settings import FixSessionSettings
 from replicated_exchange.gateway.session_facts import FixSessionFacts
+from replicated_exchange.oms import wire
 from replicated_exchange.oms.events import (
     Event,
     EventKind,
@@ -38,7 +39,9 @@ from replicated_exchange.oms.events import (
     OrderRejected,
     OrderReplaced,
     SessionOpened,
+    SessionRestored,
 )
+from replicated_exchange.oms.events.table import decode
 from replicated_exchange.protocols.fix import format_utc_timestamp
 from replicated_exchange.protocols.ouch50_fields import decode_text
 from replicated_exchange.protocols.ouch50_tails import cl_ord_id_of_enter, cl_ord_id_of_replace
@@ -56,19 +59,12 @@ _WITHOUT_MARK: Final = (
 COPIED_KINDS: Final = frozenset((*ORDER_REPORTS, *_WITHOUT_MARK))
 """Order events, bookings, warnings and status changes are copied; answers to queries are not."""
 
-_OWNER: Final = OrderAccepted._fields.index("owner")
-_MEMOS: Final = {
-    int(EventKind.ORDER_ACCEPTED): OrderAccepted._fields.index("memo"),
-    int(EventKind.ORDER_REPLACED): OrderReplaced._fields.index("memo"),
-    int(EventKind.ORDER_REJECTED): OrderRejected._fields.index("memo"),
-}
-"""The position of the memo in an event. The memo of an OUCH order is the end of its message."""
 
-
-def _secondary_cl_ord_id(event: Event) -> str:
+def _secondary_cl_ord_id(event: wire.EventRecord) -> str:
     """SecondaryClOrdID(526): the ClOrdID of an OUCH order. ClOrdID(11) holds its UserRefNum."""
-    place = _MEMOS.get(event[0], len(event))
-    memo = event[place] if place < len(event) else b""
+    if not isinstance(event, OrderAccepted | OrderReplaced | OrderRejected):
+        return ""
+    memo = event.memo  # that of an OUCH order is the type and the end of its message
     if memo[:1] == b"O":
         name = decode_text(cl_ord_id_of_enter(memo[1:]))
     elif memo[:1] == b"U":
@@ -87,8 +83,9 @@ def copied_message(
         raise ValueError(f"an event of kind {event[0]} is not copied")
     msg_type, body = application_message(event, event_seq, transact_time, dialect, notes)
     is_marked = dialect.defines(797) and event[0] not in _WITHOUT_MARK
-    mark = f"797=Y\x01{_secondary_cl_ord_id(event)}" if is_marked else ""
-    return msg_type, f"115={event[_OWNER]}\x01{body}{mark}"
+    record = decode(event)
+    mark = f"797=Y\x01{_secondary_cl_ord_id(record)}" if is_marked else ""
+    return msg_type, f"115={record.owner}\x01{body}{mark}"
 
 
 class DropCopy(Backend):
@@ -141,7 +138,7 @@ class DropCopy(Backend):
         """Copy the report of an event, unless it was stored before a crash. A past event is copied
         even if the store has later events of other sessions."""
         if event[0] == EventKind.SESSION_RESTORED and not is_past:
-            self._entry.on_restore(session, event)
+            self._entry.on_restore(session, wire.read(SessionRestored, event))
         if event[0] not in COPIED_KINDS or (seq <= session.store.last_event_seq and not is_past):
             return
         if not is_in_scope(event, session.settings.copied_accounts):

@@ -3,10 +3,18 @@
 from __future__ import annotations
 
 from collections.abc import Container
+from operator import attrgetter
+from typing import Final
 
+from replicated_exchange.oms import wire
 from replicated_exchange.oms.accounts.limits import Scope
 from replicated_exchange.oms.events import Event, EventKind, LimitNeared, StatusSet
-from replicated_exchange.oms.events.table import ACCOUNT_AT
+from replicated_exchange.oms.events.table import EVENT_TYPES, decode
+
+_WITH_ACCOUNT: Final = frozenset(
+    kind for kind, row in EVENT_TYPES.items() if "account" in row.tuple_class._fields
+)
+_ACCOUNT: Final = attrgetter("account")
 
 
 def is_in_scope(event: Event, accounts: Container[str]) -> bool:
@@ -15,9 +23,9 @@ def is_in_scope(event: Event, accounts: Container[str]) -> bool:
     if not accounts:
         return True
     if event[0] == EventKind.STATUS_SET:
-        status = StatusSet(*event)
+        status = wire.read(StatusSet, event)
         return status.scope != Scope.ACCOUNT or status.name in accounts
     if event[0] == EventKind.LIMIT_NEARED:
-        near = LimitNeared(*event)
+        near = wire.read(LimitNeared, event)
         return near.scope == Scope.ACCOUNT and near.name in accounts
-    return event[0] in ACCOUNT_AT and event[ACCOUNT_AT[event[0]]] in accounts
+    return event[0] in _WITH_ACCOUNT and _ACCOUNT(decode(event)) in accounts

@@ -46,7 +46,7 @@ from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.machine.folders import make_folder
 from replicated_exchange.cluster.server import bugs
 from replicated_exchange.gateway import grants
-from replicated_exchange.gateway.audience import Numbered, audience_of, events_by_reader
+from replicated_exchange.gateway.audience import Numbered, audience_of, events_by_reader, owner_of
 from replicated_exchange.gateway.control import Refused
 from replicated_exchange.gateway.fix.admission import ConnectionAdmission, Counters, log_logon
 from replicated_exchange.gateway.fix.application.open_requests import (
@@ -120,12 +120,14 @@ from replicated_exchange.gateway.order_entry import (
 )
 from replicated_exchange.gateway.session_facts import FaultFacts, FixSessionFacts
 from replicated_exchange.native.events import NumberedEvents
+from replicated_exchange.oms import wire
 from replicated_exchange.oms.commands import HOME
 from replicated_exchange.oms.events import (
     Event,
     EventKind,
     SessionOpened,
     SessionRefused,
+    SessionRestored,
 )
 from replicated_exchange.oms.events.table import decode
 from replicated_exchange.protocols.fix import (
@@ -800,7 +802,7 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
         else:
             session.is_open_in_cluster = False
             text = reject_text(
-                SessionRefused(*verdict.event).reason, Facts(session.settings.comp_id)
+                wire.read(SessionRefused, verdict.event).reason, Facts(session.settings.comp_id)
             )
             self.act(session, session.fix.logout(text, now_ns), now_ns)
         self._report_held(session, now_ns)
@@ -836,7 +838,7 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
             problem = session.version_problem(version)  # a report may have decided it
             if problem is None and version != session.version:
                 session.set_version(version)
-        last_msg_seq_num = SessionOpened(*opened.event).last_msg_seq_num
+        last_msg_seq_num = wire.read(SessionOpened, opened.event).last_msg_seq_num
         ended: Ended | None
         if problem:
             ended = fix.logout(problem, now_ns)
@@ -866,9 +868,8 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
         if is_redelivered:
             session.ask_for_receipt(now_ns)
 
-    def on_restore(self, session: ClientSession, event: Event) -> None:
-        """Take a SessionRestored. A drop copy gets one for each session that it watches."""
-        restored = decode(event)
+    def on_restore(self, session: ClientSession, restored: SessionRestored) -> None:
+        """A drop copy gets this event for each session that it watches."""
         lost = restored.last_event_seq, restored.next_event_seq
         if has_lost_reports(session.store, restored) and lost not in session.receipt.lost:
             session.receipt.lost.append(lost)
@@ -926,7 +927,9 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
             event_seq, event = events[place]
             times = times or self.times(time_ns, now_ns)
             if event[0] in (_SESSION_WAITS, _SESSION_CONTINUES):
-                session.waits = event[0] == _SESSION_WAITS and event[1] == session.settings.comp_id
+                session.waits = (
+                    event[0] == _SESSION_WAITS and owner_of(event) == session.settings.comp_id
+                )
                 if not session.waits:
                     session.logon_has_passed = False
                     self._read_ahead.end(session)
@@ -993,8 +996,11 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
         events held so far precede the answer to the Logon.
         """
         event = timed.event
-        is_verdict = event[0] in {_SESSION_OPENED, _SESSION_REFUSED}
-        if is_verdict and decode(event).gateway_id == self.settings.gateway_id:
+        answer = decode(event) if event[0] in (_SESSION_OPENED, _SESSION_REFUSED) else None
+        if (
+            isinstance(answer, SessionOpened | SessionRefused)
+            and answer.gateway_id == self.settings.gateway_id
+        ):
             session.verdict = timed
         else:
             session.held.append(timed)

@@ -37,11 +37,13 @@ from replicated_exchange.gateway.fix.session_layer.session import (
     SessionState,
 )
 from replicated_exchange.gateway.outage import expire_stale
-from replicated_exchange.oms.commands import CommandKind, OpenSession
+from replicated_exchange.oms import wire
+from replicated_exchange.oms.commands import CommandKind, FullOpenSession
 from replicated_exchange.oms.events import (
     Event,
     EventKind,
     SessionClosed,
+    SessionRestored,
 )
 from replicated_exchange.protocols.fix import (
     FixMessage,
@@ -190,15 +192,15 @@ class Trading(Backend):
         if self._entry.outage.is_long:
             self._entry.act(session, session.fix.turn_away(NOT_REACHED), now_ns)
             return
-        command = OpenSession(
+        command = FullOpenSession(
             int(CommandKind.OPEN_SESSION),
             session.settings.comp_id,
             self._entry.settings.gateway_id,
             session.cancels_on_disconnect,
-            is_reset or session.store.numbering.reset_pending,
+            reset=is_reset or session.store.numbering.reset_pending,
+            address=session.connection.peer if session.connection else "",
         )
-        address = session.connection.peer if session.connection else ""
-        session.opening = self._entry.queue.submit((*command, address))
+        session.opening = self._entry.queue.submit(command)
         session.opening_since_ns = now_ns
         session.verdict, session.logon_has_passed = None, False
         session.is_open_in_cluster = True
@@ -230,13 +232,13 @@ class Trading(Backend):
         elif kind == _TRADING_DAY_STARTED:
             self._entry.begin_trading_day(session, times.transact)
         elif kind == _SESSION_RESTORED:
-            self._entry.on_restore(session, event)
+            self._entry.on_restore(session, wire.read(SessionRestored, event))
         elif kind == _SESSION_REMOVED and session.fix.state is SessionState.ACTIVE:
             session.is_open_in_cluster, session.cancels_on_disconnect = False, True
             self._entry.log_out(session, REMOVED, self._entry.clock_ns())
         elif (
             kind == _SESSION_CLOSED
-            and SessionClosed(*event).gateway_id == self._entry.settings.gateway_id
+            and wire.read(SessionClosed, event).gateway_id == self._entry.settings.gateway_id
             and session.fix.state is SessionState.ACTIVE
         ):
             session.is_open_in_cluster = False

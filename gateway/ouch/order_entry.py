@@ -57,8 +57,15 @@ from replicated_exchange.gateway.ouch.translate import translate
 from replicated_exchange.gateway.outage import expire_stale
 from replicated_exchange.gateway.session_facts import OuchSessionFacts
 from replicated_exchange.native.events import NumberedEvents
-from replicated_exchange.oms.commands import Command, CommandKind, OpenSession
-from replicated_exchange.oms.events import Event, EventKind
+from replicated_exchange.oms import wire
+from replicated_exchange.oms.commands import Command, CommandKind, FullOpenSession
+from replicated_exchange.oms.events import (
+    Event,
+    EventKind,
+    SessionClosed,
+    SessionOpened,
+    SessionRestored,
+)
 from replicated_exchange.oms.events.table import decode
 from replicated_exchange.oms.queries import catalog
 from replicated_exchange.protocols.ouch50_codes import NS_PER_DAY
@@ -78,7 +85,6 @@ logger = system.logger(__name__)
 
 _SESSION_OPENED = int(EventKind.SESSION_OPENED)
 _SESSION_REFUSED = int(EventKind.SESSION_REFUSED)
-_SESSION_CLOSED = int(EventKind.SESSION_CLOSED)
 _SESSION_WAITS = int(EventKind.SESSION_WAITS)
 _SESSION_CONTINUES = int(EventKind.SESSION_CONTINUES)
 _TRADING_DAY_STARTED = int(EventKind.TRADING_DAY_STARTED)
@@ -449,7 +455,9 @@ class OuchOrderEntry(BaseOrderEntry[OuchGatewaySettings]):
         return taken
 
     def on_invalid(self, number: int, problem: str) -> None:
-        session = self.sessions.get(self._queue.sent_command(number)[1])
+        # The command may not fit its class, but each one starts with its kind and its session.
+        _, name, *_ = self._queue.sent_command(number)
+        session = self.sessions.get(name)
         if session is not None and session.connection is not None:
             session.connection.finish(INTERNAL_ERROR)
 
@@ -504,10 +512,15 @@ class OuchOrderEntry(BaseOrderEntry[OuchGatewaySettings]):
         session.waiting = None
         self._not_logged_in.pop(connection, None)
         session.take(connection, request)
-        kind, gateway_id = int(CommandKind.OPEN_SESSION), self.settings.gateway_id
-        head = kind, settings.username, gateway_id
-        command = OpenSession(*head, settings.cancel_on_disconnect, False)
-        session.opening = self._queue.submit((*command, connection.peer))
+        command = FullOpenSession(
+            int(CommandKind.OPEN_SESSION),
+            settings.username,
+            self.settings.gateway_id,
+            settings.cancel_on_disconnect,
+            reset=False,
+            address=connection.peer,
+        )
+        session.opening = self._queue.submit(command)
         session.close_pending = session.login_has_passed = False
         self._opening[session] = None
         connection.enter(ConnectionState.OPENING, self.clock_ns())
@@ -626,7 +639,7 @@ class OuchOrderEntry(BaseOrderEntry[OuchGatewaySettings]):
             session.begin_day(self._name_of_day(session.day), self.clock_ns())
             session.stream.add(session.outbound.begin_day(timestamp))
         elif event[0] == EventKind.SESSION_RESTORED:
-            restored = decode(event)
+            restored = wire.read(SessionRestored, event)
             self._restored_s = max(self._restored_s, restored.restored_s)
             session.rename(session_of_day(self.settings.session, session.day, restored.previous_s))
         elif event[0] == _SESSION_CONTINUES:
@@ -657,9 +670,9 @@ class OuchOrderEntry(BaseOrderEntry[OuchGatewaySettings]):
 
     def _holder_changed(self, session: ClientSession, event: Event) -> None:
         change = decode(event)
-        if change.kind == _SESSION_OPENED:
+        if isinstance(change, SessionOpened):
             session.holder = change.gateway_id
-        elif change.kind == _SESSION_CLOSED and session.holder == change.gateway_id:
+        elif isinstance(change, SessionClosed) and session.holder == change.gateway_id:
             session.holder = ""
         connection = session.connection
         is_active = connection is not None and connection.state is ConnectionState.ACTIVE

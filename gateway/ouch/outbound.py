@@ -3,9 +3,6 @@
 An Outbound reads one session's events from the start of a day. Its state depends only on those
 events, not on the gateway's settings, actions, clock or connections. So any gateway can serve any
 session from any number, live or after it was killed.
-
-Accepts, executions, cancels and replaces are the hot path without the compiled core, and read their
-events by index.
 """
 
 from __future__ import annotations
@@ -13,7 +10,7 @@ from __future__ import annotations
 import marshal
 import re
 from collections.abc import Callable, Mapping
-from typing import Final, NamedTuple
+from typing import Final, NamedTuple, TypeAlias, TypeVar
 
 from replicated_exchange import native
 from replicated_exchange.gateway.ouch.order_terms import SIDES
@@ -21,16 +18,22 @@ from replicated_exchange.gateway.ouch.saved_state import MARSHAL_VERSION
 from replicated_exchange.gateway.ouch.stream import MessageStream
 from replicated_exchange.matching.types import WAITING, SelfTradeAction, TimeInForce
 from replicated_exchange.native.events import NumberedEvents
+from replicated_exchange.oms import wire
 from replicated_exchange.oms.events import (
+    CancelPending,
     CancelReason,
     Event,
     EventKind,
     ExecutionBusted,
     LiquidationOrdered,
     Liquidity,
+    MassCanceled,
     NumberRejected,
+    NumbersReported,
     OrderAccepted,
     OrderCanceled,
+    OrderEntrySet,
+    OrderExecuted,
     OrderExecutedAway,
     OrderModified,
     OrderReduced,
@@ -39,6 +42,8 @@ from replicated_exchange.oms.events import (
     OrderReplaced,
     OrderRestated,
     RejectReason,
+    SessionOpened,
+    TradingDayEnded,
 )
 from replicated_exchange.oms.events.codes import IN_MIDPOINT_BOOK
 from replicated_exchange.oms.events.table import decode
@@ -98,7 +103,6 @@ _OF_PRICES: Final = (
 _LIQUIDATION: Final = re.compile(r"LIQ[0-9]+(-[0-9]+)?")
 _LIQUIDATION_TERMS: Final = b"3YANN"
 """Immediate or cancel, visible, agency, no intermarket sweep, continuous market."""
-_EXECUTED_AWAY: Final = int(EventKind.ORDER_EXECUTED_AWAY)
 _ROUTED: Final = b"X"
 """The Liquidity Flag of a fill at another venue. OUCH 5.0 has none for that."""
 _NO_CL_ORD_ID: Final = b" " * 14
@@ -290,48 +294,47 @@ class Outbound:
 
     # ---- orders ----
 
-    def _accepted(self, event: Event, timestamp: int) -> bytes | None:
-        if len(event) <= _MEMO_OF_ACCEPTED:
+    def _accepted(self, order: OrderAccepted, timestamp: int) -> bytes | None:
+        if not order.memo:
             return None  # not entered by OUCH
-        name = event[2]
-        self._orders[name] = tail = enter_tail(event[_MEMO_OF_ACCEPTED][1:])
+        tail = enter_tail(order.memo[1:])
+        self._orders[order.cl_ord_id] = tail
+        _, number = _numbers(order.cl_ord_id)
         return encode_order_accepted(
             timestamp,
-            _numbers(name)[1],
-            _SIDES[event[6]],
-            event[9],
-            symbol_field(event[5]),
-            event[10] or MARKET_PRICE,
-            event[15],
+            number,
+            _SIDES[order.side],
+            order.quantity,
+            symbol_field(order.symbol),
+            order.price or MARKET_PRICE,
+            order.order_reference_number,
             _LIVE,
             tail,
         )
 
-    def _liquidation(self, event: Event, timestamp: int) -> bytes:
+    def _liquidation(self, order: LiquidationOrdered, timestamp: int) -> bytes:
         """Order Accepted for an order of the exchange. It has the UserRefNum 0, which no order of
         a client can have, and its name as ClOrdID."""
-        order = LiquidationOrdered(*event)
         name = order.cl_ord_id.encode()[: len(_NO_CL_ORD_ID)].ljust(len(_NO_CL_ORD_ID))
         self._orders[order.cl_ord_id] = tail = enter_tail(_LIQUIDATION_TERMS + name)
         asked = _SIDES[order.side], order.quantity, symbol_field(order.symbol), order.price
         return encode_order_accepted(timestamp, 0, *asked, order.order_id, _LIVE, tail)
 
-    def _executed(self, event: Event, timestamp: int) -> bytes | None:
-        name = event[2]
+    def _executed(self, fill: OrderExecuted, timestamp: int) -> bytes | None:
+        name = fill.cl_ord_id
         if name not in self._orders:
             return None
-        if not event[12]:
+        if not fill.leaves_qty:
             self._orders.pop(name, None)
         channel, number = _numbers(name)
-        flag = _LIQUIDITY_FLAGS[event[19]]
+        flag = _LIQUIDITY_FLAGS[fill.liquidity]
         return encode_order_executed(
-            timestamp, number, event[16], event[17], flag, event[18], channel
+            timestamp, number, fill.last_qty, fill.last_price, flag, fill.match_number, channel
         )
 
-    def _executed_away(self, event: Event, timestamp: int) -> bytes | None:
+    def _executed_away(self, fill: OrderExecutedAway, timestamp: int) -> bytes | None:
         """The Match Number is the number of the fill, by which a Broken Trade names it. A corrected
         fill has the UserRefNum of the Broken Trade before it."""
-        fill = OrderExecutedAway(*event)
         name = fill.cl_ord_id
         is_of_ouch = fill.is_correction and (_is_number(name) or _LIQUIDATION.fullmatch(name))
         if name not in self._orders and not is_of_ouch:
@@ -342,17 +345,16 @@ class Outbound:
         shares = 0 if fill.days_before else number, fill.last_qty, fill.last_price
         return encode_order_executed(timestamp, *shares, _ROUTED, fill.fill_number, channel)
 
-    def _cancel_pending(self, event: Event, timestamp: int) -> bytes | None:
-        if event[2] not in self._orders:
+    def _cancel_pending(self, order: CancelPending, timestamp: int) -> bytes | None:
+        if order.cl_ord_id not in self._orders:
             return None
-        channel, number = _numbers(event[2])
+        channel, number = _numbers(order.cl_ord_id)
         appendage = user_ref_idx_appendage(channel)
         return ouch50.encode(messages.CancelPending(timestamp, number, appendage))
 
-    def _busted(self, event: Event, timestamp: int) -> bytes | None:
+    def _busted(self, busted: ExecutionBusted, timestamp: int) -> bytes | None:
         """Broken Trade. For a closed order the UserRefNum is still known, the ClOrdID is not. For
         an order of the previous day the UserRefNum is 0, because it may have been reused."""
-        busted = ExecutionBusted(*event)
         name, is_of_before = busted.cl_ord_id, busted.days_before > 0
         if name in self._orders and not is_of_before:
             cl_ord_id = cl_ord_id_of_enter(self._orders[name])
@@ -367,19 +369,18 @@ class Outbound:
             timestamp, number, match_number, _SUPERVISORY, cl_ord_id, channel
         )
 
-    def _canceled(self, event: Event, timestamp: int) -> bytes | None:
-        name = event[16] or event[2]
+    def _canceled(self, order: OrderCanceled, timestamp: int) -> bytes | None:
+        # After a cancel request, `cl_ord_id` is the name of the request and not of the order.
+        name = order.orig_cl_ord_id or order.cl_ord_id
         if self._orders.pop(name, None) is None:
             return None
-        if len(event) > _PREVENTED_OF_CANCELED and event[_PREVENTED_OF_CANCELED]:
-            return _aiq_canceled(timestamp, name, event[17], event[_PREVENTED_OF_CANCELED])
+        if order.prevented:
+            return _aiq_canceled(timestamp, name, order.canceled_qty, order.prevented)
         channel, number = _numbers(name)
-        return encode_order_canceled(
-            timestamp, number, event[17], _CANCEL_CODES[event[18]], channel
-        )
+        reason = _CANCEL_CODES[order.reason]
+        return encode_order_canceled(timestamp, number, order.canceled_qty, reason, channel)
 
-    def _reduced(self, event: Event, timestamp: int) -> bytes | None:
-        order = OrderReduced(*event)
+    def _reduced(self, order: OrderReduced, timestamp: int) -> bytes | None:
         if order.cl_ord_id not in self._orders:
             return None
         if order.prevented:
@@ -387,9 +388,8 @@ class Outbound:
         channel, number = _numbers(order.cl_ord_id)
         return encode_order_canceled(timestamp, number, order.canceled_qty, b"U", channel)
 
-    def _restated(self, event: Event, timestamp: int) -> bytes | None:
+    def _restated(self, order: OrderRestated, timestamp: int) -> bytes | None:
         """The next part of an order is displayed."""
-        order = OrderRestated(*event)
         if order.cl_ord_id not in self._orders:
             return None
         channel, number = _numbers(order.cl_ord_id)
@@ -399,9 +399,8 @@ class Outbound:
         reason = ouch50_codes.RestatementReason.REFRESH_OF_DISPLAY
         return ouch50.encode(messages.OrderRestated(timestamp, number, reason, appendage))
 
-    def _released(self, event: Event, timestamp: int) -> bytes | None:
+    def _released(self, order: OrderReleased, timestamp: int) -> bytes | None:
         """A delayed order that may rest has a new reference number, which the feed will show."""
-        order = OrderReleased(*event)
         if order.cl_ord_id not in self._orders or order.time_in_force not in WAITING:
             return None
         channel, number = _numbers(order.cl_ord_id)
@@ -410,35 +409,35 @@ class Outbound:
         appendage = user_ref_idx_appendage(channel)
         return ouch50.encode(messages.OrderPriorityUpdate(timestamp, number, *place, appendage))
 
-    def _modified(self, event: Event, timestamp: int) -> bytes | None:
-        order = OrderModified(*event)
+    def _modified(self, order: OrderModified, timestamp: int) -> bytes | None:
         if order.cl_ord_id not in self._orders:
             return None
         channel, number = _numbers(order.cl_ord_id)
         side = _SIDES[order.side]
         return encode_order_modified(timestamp, number, side, order.leaves_qty, channel)
 
-    def _replaced(self, event: Event, timestamp: int) -> bytes | None:
-        original = self._orders.pop(event[16], None)
-        if original is None or len(event) <= _MEMO_OF_REPLACED:
+    def _replaced(self, order: OrderReplaced, timestamp: int) -> bytes | None:
+        original = self._orders.pop(order.orig_cl_ord_id, None)
+        if original is None or not order.memo:
             return None
-        tail = replaced_tail(original, replace_tail(event[_MEMO_OF_REPLACED][1:]))
-        self._orders[event[2]] = tail
+        tail = replaced_tail(original, replace_tail(order.memo[1:]))
+        self._orders[order.cl_ord_id] = tail
+        _, orig_number = _numbers(order.orig_cl_ord_id)
+        _, number = _numbers(order.cl_ord_id)
         return encode_order_replaced(
             timestamp,
-            _numbers(event[16])[1],
-            _numbers(event[2])[1],
-            _SIDES[event[6]],
-            event[12],
-            symbol_field(event[5]),
-            event[10] or MARKET_PRICE,
-            event[15],
+            orig_number,
+            number,
+            _SIDES[order.side],
+            order.leaves_qty,
+            symbol_field(order.symbol),
+            order.price or MARKET_PRICE,
+            order.order_reference_number,
             _LIVE,
             tail,
         )
 
-    def _rejected(self, event: Event, timestamp: int) -> bytes | None:
-        order = OrderRejected(*event)
+    def _rejected(self, order: OrderRejected, timestamp: int) -> bytes | None:
         if not order.memo:
             return None  # not entered by OUCH
         channel, number = _numbers(order.cl_ord_id)
@@ -448,43 +447,45 @@ class Outbound:
 
     # ---- other events ----
 
-    def _number_rejected(self, event: Event, timestamp: int) -> bytes | None:
-        _, _, channel, number, reason, found, memo = event
+    def _number_rejected(self, rejected: NumberRejected, timestamp: int) -> bytes | None:
+        memo = rejected.memo
         if not memo:
             return None  # OUCH has no answer for this request
         cl_ord_id = _NO_CL_ORD_ID
         if memo[:1] == b"U":
             cl_ord_id = cl_ord_id_of_replace(replace_tail(memo[1:]))
-        return encode_rejected(timestamp, number, _reject_code(reason, found), cl_ord_id, channel)
+        code = _reject_code(rejected.reason, rejected.found)
+        return encode_rejected(timestamp, rejected.number, code, cl_ord_id, rejected.channel)
 
-    def _mass_canceled(self, event: Event, timestamp: int) -> bytes | None:
-        _, _, _, number, symbol, _, memo = event
-        firm = memo[1:5].decode("ascii").rstrip()
-        appendage = ouch50.decode_appended(memo, 13)
-        return ouch50.encode(
-            messages.MassCancelResponse(timestamp, number, firm, symbol, appendage)
+    def _mass_canceled(self, canceled: MassCanceled, timestamp: int) -> bytes | None:
+        firm = _firm_of(canceled.memo)
+        appendage = ouch50.decode_appended(canceled.memo, 13)
+        response = messages.MassCancelResponse(
+            timestamp, canceled.number, firm, canceled.symbol, appendage
         )
+        return ouch50.encode(response)
 
-    def _order_entry_set(self, event: Event, timestamp: int) -> bytes | None:
-        _, _, _, number, enabled, memo = event
-        firm = memo[1:5].decode("ascii").rstrip()
+    def _order_entry_set(self, change: OrderEntrySet, timestamp: int) -> bytes | None:
+        firm = _firm_of(change.memo)
+        appendage = ouch50.decode_appended(change.memo, 5)
         response = (
-            messages.EnableOrderEntryResponse if enabled else messages.DisableOrderEntryResponse
+            messages.EnableOrderEntryResponse
+            if change.enabled
+            else messages.DisableOrderEntryResponse
         )
-        return ouch50.encode(response(timestamp, number, firm, ouch50.decode_appended(memo, 5)))
+        return ouch50.encode(response(timestamp, change.number, firm, appendage))
 
-    def _numbers_reported(self, event: Event, timestamp: int) -> bytes | None:
-        _, _, channel, next_number = event
+    def _numbers_reported(self, numbers: NumbersReported, timestamp: int) -> bytes | None:
         # If all numbers are used, report the highest; a request with it is ignored too.
-        next_number = min(next_number, _HIGHEST_NUMBER)
-        appendage = user_ref_idx_appendage(channel)
+        next_number = min(numbers.next_number, _HIGHEST_NUMBER)
+        appendage = user_ref_idx_appendage(numbers.channel)
         return ouch50.encode(messages.AccountQueryResponse(timestamp, next_number, appendage))
 
-    def _opened(self, event: Event, timestamp: int) -> bytes | None:
+    def _opened(self, opened: SessionOpened, timestamp: int) -> bytes | None:
         """A session's very first login starts its first day."""
         return None if self.has_begun else self.begin_day(timestamp)
 
-    def _day_ended(self, event: Event, timestamp: int) -> bytes | None:
+    def _day_ended(self, ended: TradingDayEnded, timestamp: int) -> bytes | None:
         """The end of a day is reported only if its start was."""
         if not self.has_begun:
             return None
@@ -493,7 +494,8 @@ class Outbound:
 
 def rejection_text(event: Event) -> str:
     """Return the reason for a Rejected as text, given its event."""
-    rejected: OrderRejected | NumberRejected = decode(event)
+    rejected = decode(event)
+    assert isinstance(rejected, OrderRejected | NumberRejected), f"{rejected} is no rejection"
     reason, found = rejected.reason, rejected.found
     if isinstance(rejected, OrderRejected):
         name = rejected.cl_ord_id
@@ -506,6 +508,11 @@ def rejection_text(event: Event) -> str:
     return f"UserRefNum {name} rejected ({code:04X}): {why}" + (
         f" ({found})" if found != "" else ""
     )
+
+
+def _firm_of(memo: bytes) -> str:
+    """The Firm of a request for many orders. Its memo has the message type and then this field."""
+    return memo[1:5].decode("ascii").rstrip()
 
 
 def _reject_code(reason: int, found: int | str) -> int:
@@ -540,30 +547,37 @@ def _aiq_canceled(timestamp: int, name: str, quantity: int, prevented: tuple[int
     )
 
 
-_PREVENTED_OF_CANCELED: Final = OrderCanceled._fields.index("prevented")
-_MEMO_OF_ACCEPTED: Final = OrderAccepted._fields.index("memo")
-_MEMO_OF_REPLACED: Final = OrderReplaced._fields.index("memo")
+_Record = TypeVar("_Record", bound=wire.EventRecord)
+_Maker: TypeAlias = Callable[[Outbound, Event, int], bytes | None]
 
-_MAKERS: Final[dict[int, Callable[[Outbound, Event, int], bytes | None]]] = {
-    int(EventKind.ORDER_ACCEPTED): Outbound._accepted,
-    int(EventKind.LIQUIDATION_ORDERED): Outbound._liquidation,
-    int(EventKind.ORDER_EXECUTED): Outbound._executed,
-    _EXECUTED_AWAY: Outbound._executed_away,
-    int(EventKind.CANCEL_PENDING): Outbound._cancel_pending,
-    int(EventKind.ORDER_CANCELED): Outbound._canceled,
-    int(EventKind.EXECUTION_BUSTED): Outbound._busted,
-    int(EventKind.ORDER_REDUCED): Outbound._reduced,
-    int(EventKind.ORDER_RESTATED): Outbound._restated,
-    int(EventKind.ORDER_RELEASED): Outbound._released,
-    int(EventKind.ORDER_MODIFIED): Outbound._modified,
-    int(EventKind.ORDER_REPLACED): Outbound._replaced,
-    int(EventKind.ORDER_REJECTED): Outbound._rejected,
-    int(EventKind.NUMBER_REJECTED): Outbound._number_rejected,
-    int(EventKind.MASS_CANCELED): Outbound._mass_canceled,
-    int(EventKind.ORDER_ENTRY_SET): Outbound._order_entry_set,
-    int(EventKind.NUMBERS_REPORTED): Outbound._numbers_reported,
-    int(EventKind.SESSION_OPENED): Outbound._opened,
-    int(EventKind.TRADING_DAY_ENDED): Outbound._day_ended,
+
+def _on(
+    event_class: Callable[..., _Record], make: Callable[[Outbound, _Record, int], bytes | None]
+) -> _Maker:
+    """A maker that takes the plain event. The type checker compares the class with the method."""
+    return lambda outbound, event, time: make(outbound, wire.read(event_class, event), time)
+
+
+_MAKERS: Final[dict[int, _Maker]] = {
+    int(EventKind.ORDER_ACCEPTED): _on(OrderAccepted, Outbound._accepted),
+    int(EventKind.LIQUIDATION_ORDERED): _on(LiquidationOrdered, Outbound._liquidation),
+    int(EventKind.ORDER_EXECUTED): _on(OrderExecuted, Outbound._executed),
+    int(EventKind.ORDER_EXECUTED_AWAY): _on(OrderExecutedAway, Outbound._executed_away),
+    int(EventKind.CANCEL_PENDING): _on(CancelPending, Outbound._cancel_pending),
+    int(EventKind.ORDER_CANCELED): _on(OrderCanceled, Outbound._canceled),
+    int(EventKind.EXECUTION_BUSTED): _on(ExecutionBusted, Outbound._busted),
+    int(EventKind.ORDER_REDUCED): _on(OrderReduced, Outbound._reduced),
+    int(EventKind.ORDER_RESTATED): _on(OrderRestated, Outbound._restated),
+    int(EventKind.ORDER_RELEASED): _on(OrderReleased, Outbound._released),
+    int(EventKind.ORDER_MODIFIED): _on(OrderModified, Outbound._modified),
+    int(EventKind.ORDER_REPLACED): _on(OrderReplaced, Outbound._replaced),
+    int(EventKind.ORDER_REJECTED): _on(OrderRejected, Outbound._rejected),
+    int(EventKind.NUMBER_REJECTED): _on(NumberRejected, Outbound._number_rejected),
+    int(EventKind.MASS_CANCELED): _on(MassCanceled, Outbound._mass_canceled),
+    int(EventKind.ORDER_ENTRY_SET): _on(OrderEntrySet, Outbound._order_entry_set),
+    int(EventKind.NUMBERS_REPORTED): _on(NumbersReported, Outbound._numbers_reported),
+    int(EventKind.SESSION_OPENED): _on(SessionOpened, Outbound._opened),
+    int(EventKind.TRADING_DAY_ENDED): _on(TradingDayEnded, Outbound._day_ended),
 }
 
 

@@ -13,7 +13,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from itertools import product
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from replicated_exchange.gateway.ouch.order_terms import (
     CROSSES,
@@ -32,12 +32,15 @@ from replicated_exchange.gateway.ouch.order_terms import (
     refusal_of_tags,
 )
 from replicated_exchange.matching.types import OrderType
+from replicated_exchange.oms import wire
 from replicated_exchange.oms.commands import (
     ALL_GROUPS,
     CHANNEL_BITS,
     Command,
     CommandKind,
     EnterNumberedOrder,
+    FullEnterNumberedOrder,
+    FullReplaceNumberedOrder,
     MassCancel,
     ModifyNumberedOrder,
     QueryNumbers,
@@ -79,6 +82,14 @@ _TIMES_OF_CROSSES: Final = ("0", "3")  # day, immediate or cancel
 _CONTINUOUS: Final = str(CrossType.CONTINUOUS)
 
 
+class _Sender(NamedTuple):
+    """The origin of a message. `channel` is its UserRefIdx, with the trading day above it."""
+
+    session: str
+    firm: str
+    channel: int
+
+
 def translate(
     message: bytes, session: str, firm: str, days_before: int = 0, aiq_default: str = ""
 ) -> Command:
@@ -106,9 +117,8 @@ def translate_any(
     decoded = ouch50.decode_inbound(message)
     if aiq_default and isinstance(decoded, Order):
         decoded = _with_aiq(decoded, aiq_default)
-    command = _TRANSLATORS[type(decoded)](decoded, message, session, firm)
-    kind, _, channel, *more = command
-    return (kind, session, channel + (days_before << CHANNEL_BITS), *more)
+    channel = (days_before << CHANNEL_BITS) + (decoded.appendage.user_ref_idx or 0)
+    return _TRANSLATORS[type(decoded)](decoded, message, _Sender(session, firm, channel))
 
 
 def _with_aiq(m: Order, aiq_default: str) -> Order:
@@ -144,7 +154,7 @@ def _plain_enter(bare: bytes, session: str, channel: int, message: bytes) -> Com
         return None
     if not (cl_ord_id.isascii() and cl_ord_id.decode("ascii").isprintable()):
         return None
-    return (
+    return EnterNumberedOrder(
         _ENTER_NUMBERED_ORDER,
         session,
         channel,
@@ -155,10 +165,10 @@ def _plain_enter(bare: bytes, session: str, channel: int, message: bytes) -> Com
         time_in_force,
         quantity,
         price,
-        0,
-        0,
-        "",
-        b"O" + message[26:],
+        group_id=0,
+        refusal=0,
+        found="",
+        memo=b"O" + message[26:],
     )
 
 
@@ -169,7 +179,7 @@ def _plain_replace(bare: bytes, session: str, channel: int, message: bytes) -> C
         return None
     if not (cl_ord_id.isascii() and cl_ord_id.decode("ascii").isprintable()):
         return None
-    return (
+    return ReplaceNumberedOrder(
         _REPLACE_NUMBERED_ORDER,
         session,
         channel,
@@ -178,16 +188,18 @@ def _plain_replace(bare: bytes, session: str, channel: int, message: bytes) -> C
         time_in_force,
         quantity,
         price,
-        _LIMIT,
-        0,
-        "",
-        b"U" + message[21:],
+        order_type=_LIMIT,
+        refusal=0,
+        found="",
+        memo=b"U" + message[21:],
     )
 
 
 def _plain_cancel(bare: bytes, session: str, channel: int, message: bytes) -> Command | None:
     kind, number, quantity = unpack_cancel(bare)
-    return (_REDUCE_NUMBERED_ORDER, session, channel, number, quantity) if kind == b"X" else None
+    if kind != b"X":
+        return None
+    return ReduceNumberedOrder(_REDUCE_NUMBERED_ORDER, session, channel, number, quantity)
 
 
 _PLAIN: Final = {
@@ -201,10 +213,10 @@ _PLAIN: Final = {
 # --- the general way -----------------------------------------------------------------------------
 
 
-def _enter(m: ouch50_messages.EnterOrder, message: bytes, session: str, firm: str) -> Command:
+def _enter(m: ouch50_messages.EnterOrder, message: bytes, sender: _Sender) -> Command:
     appendage = m.appendage
     side = SIDES.get(m.side, 0)
-    refusal = _refusal_of_order(m, firm)
+    refusal = _refusal_of_order(m, sender.firm)
     if refusal is NONE and (m.capacity not in "APRO" or not m.capacity):
         refusal = Refusal(int(RejectReason.INVALID_INSTRUCTION), f"capacity {m.capacity!r}")
     time_in_force = TIMES_IN_FORCE.get(m.time_in_force, NO_TIME_IN_FORCE)
@@ -217,10 +229,10 @@ def _enter(m: ouch50_messages.EnterOrder, message: bytes, session: str, firm: st
     terms = None
     if refusal is NONE and (m.cross_type == MIDPOINT_BOOK or not _is_plain(m)):
         terms = entered_terms(m)
-    command = EnterNumberedOrder(
+    command = FullEnterNumberedOrder(
         _ENTER_NUMBERED_ORDER,
-        session,
-        appendage.user_ref_idx or 0,
+        sender.session,
+        sender.channel,
         m.user_ref_num,
         m.symbol,
         side,
@@ -230,24 +242,25 @@ def _enter(m: ouch50_messages.EnterOrder, message: bytes, session: str, firm: st
         price,
         appendage.group_id or 0,
         *refusal,
-        b"O" + message[26:],
+        memo=b"O" + message[26:],
+        terms=terms or (),
     )
-    return command if terms is None else (*command, terms)
+    return wire.trimmed(command)
 
 
-def _replace(m: ouch50_messages.ReplaceOrder, message: bytes, session: str, firm: str) -> Command:
+def _replace(m: ouch50_messages.ReplaceOrder, message: bytes, sender: _Sender) -> Command:
     appendage = m.appendage
-    refusal = _refusal_of_order(m, firm)
+    refusal = _refusal_of_order(m, sender.firm)
     if refusal is NONE and appendage.group_id is not None:
         refusal = Refusal(int(RejectReason.INVALID_INSTRUCTION), "GroupID cannot be replaced")
     order_type, price = order_type_and_price(m.price, appendage)
     terms = None
     if refusal is NONE and not _is_plain(m):
         terms = changed_terms(m)
-    command = ReplaceNumberedOrder(
+    command = FullReplaceNumberedOrder(
         _REPLACE_NUMBERED_ORDER,
-        session,
-        appendage.user_ref_idx or 0,
+        sender.session,
+        sender.channel,
         m.orig_user_ref_num,
         m.user_ref_num,
         TIMES_IN_FORCE.get(m.time_in_force, NO_TIME_IN_FORCE),
@@ -255,9 +268,10 @@ def _replace(m: ouch50_messages.ReplaceOrder, message: bytes, session: str, firm
         price,
         order_type,
         *refusal,
-        b"U" + message[21:],
+        memo=b"U" + message[21:],
+        terms=terms or (),
     )
-    return command if terms is None else (*command, terms)
+    return wire.trimmed(command)
 
 
 def _is_plain(m: Order) -> bool:
@@ -280,15 +294,18 @@ def _refusal_of_order(m: Order, firm: str) -> Refusal:
     return refusal_of_tags(m) if refusal is NONE else refusal
 
 
-def _cancel(m: ouch50_messages.CancelOrder, message: bytes, session: str, firm: str) -> Command:
-    channel = m.appendage.user_ref_idx or 0
-    return ReduceNumberedOrder(_REDUCE_NUMBERED_ORDER, session, channel, m.user_ref_num, m.quantity)
+def _cancel(m: ouch50_messages.CancelOrder, message: bytes, sender: _Sender) -> Command:
+    return ReduceNumberedOrder(
+        _REDUCE_NUMBERED_ORDER, sender.session, sender.channel, m.user_ref_num, m.quantity
+    )
 
 
-def _modify(m: ouch50_messages.ModifyOrder, message: bytes, session: str, firm: str) -> Command:
-    kind, channel = int(CommandKind.MODIFY_NUMBERED_ORDER), m.appendage.user_ref_idx or 0
+def _modify(m: ouch50_messages.ModifyOrder, message: bytes, sender: _Sender) -> Command:
+    kind = int(CommandKind.MODIFY_NUMBERED_ORDER)
     side = SIDES.get(m.side, 0)
-    return ModifyNumberedOrder(kind, session, channel, m.user_ref_num, side, m.quantity)
+    return ModifyNumberedOrder(
+        kind, sender.session, sender.channel, m.user_ref_num, side, m.quantity
+    )
 
 
 _OF_A_MASS_CANCEL: Final = frozenset({"side", "group_id", *WITHOUT_EFFECT})
@@ -304,26 +321,25 @@ def _refusal_of_mass_cancel(appendage: Appendage) -> Refusal:
     return NONE
 
 
-def _mass_cancel(m: ouch50_messages.MassCancel, message: bytes, session: str, firm: str) -> Command:
+def _mass_cancel(m: ouch50_messages.MassCancel, message: bytes, sender: _Sender) -> Command:
     appendage = m.appendage
     side = 0
-    refusal = _refusal_of_firm(m.firm, firm)
+    refusal = _refusal_of_firm(m.firm, sender.firm)
     if refusal is NONE:
         refusal = _refusal_of_mass_cancel(appendage)
     if appendage.side:
         side = SIDES.get(appendage.side, 0)
         if not side and refusal is NONE:
             refusal = Refusal(int(RejectReason.INVALID_SIDE), f"side {appendage.side!r}")
-    channel = appendage.user_ref_idx or 0
     return MassCancel(
         int(CommandKind.MASS_CANCEL),
-        session,
-        channel,
+        sender.session,
+        sender.channel,
         m.user_ref_num,
         m.symbol,
         side,
         ALL_GROUPS if appendage.group_id is None else appendage.group_id,
-        channel or _ALL_CHANNELS,
+        appendage.user_ref_idx or _ALL_CHANNELS,
         *refusal,
         b"C" + message[5:],
     )
@@ -338,14 +354,13 @@ def _refusal_of_firm(asked: str, firm: str) -> Refusal:
 def _set_order_entry(
     m: ouch50_messages.DisableOrderEntry | ouch50_messages.EnableOrderEntry,
     message: bytes,
-    session: str,
-    firm: str,
+    sender: _Sender,
 ) -> Command:
-    refusal = _refusal_of_firm(m.firm, firm)
+    refusal = _refusal_of_firm(m.firm, sender.firm)
     return SetOrderEntry(
         int(CommandKind.SET_ORDER_ENTRY),
-        session,
-        m.appendage.user_ref_idx or 0,
+        sender.session,
+        sender.channel,
         m.user_ref_num,
         isinstance(m, ouch50_messages.EnableOrderEntry),
         *refusal,
@@ -353,11 +368,11 @@ def _set_order_entry(
     )
 
 
-def _query(m: ouch50_messages.AccountQuery, message: bytes, session: str, firm: str) -> Command:
-    return QueryNumbers(int(CommandKind.QUERY_NUMBERS), session, m.appendage.user_ref_idx or 0)
+def _query(m: ouch50_messages.AccountQuery, message: bytes, sender: _Sender) -> Command:
+    return QueryNumbers(int(CommandKind.QUERY_NUMBERS), sender.session, sender.channel)
 
 
-_TRANSLATORS: Final[dict[type, Callable[[Any, bytes, str, str], Command]]] = {
+_TRANSLATORS: Final[dict[type, Callable[[Any, bytes, _Sender], Command]]] = {
     ouch50_messages.EnterOrder: _enter,
     ouch50_messages.ReplaceOrder: _replace,
     ouch50_messages.CancelOrder: _cancel,

@@ -27,6 +27,7 @@ from replicated_exchange.gateway.records.rows import (
 from replicated_exchange.oms.events import (
     EventKind,
     OrderExecuted,
+    OrderFields,
     OrdStatus,
     RejectReason,
     SystemEventCode,
@@ -193,7 +194,8 @@ class LogSearch:
     async def _present(self, members: Members, order_id: int, name: str) -> dict[int, Any]:
         """By their ids, the orders that the state of a node has."""
         _, known = await catalog.KNOWN_ORDERS.read(self._nodes.ask, *members, order_id, name)
-        return {each.order_id: each for each in map(decode, known)}
+        orders = map(decode, known)
+        return {each.order_id: each for each in orders if isinstance(each, OrderFields)}
 
     async def _named(self, sessions: frozenset[str] | None, account: str, name: str) -> Found:
         """A row for each event that gave this name to an order. Rejections are complete rows."""

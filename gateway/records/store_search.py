@@ -22,7 +22,7 @@ from replicated_exchange.gateway.records.rows import (
     step_row,
 )
 
-AskStore: TypeAlias = Callable[[str, Mapping[str, Any]], Awaitable[list[Any] | None]]
+AskStore: TypeAlias = Callable[[str, Mapping[str, object]], Awaitable[list[Any] | None]]
 """Asks a question of posttrade/reports/questions.py. Returns the state of the store and then the
 items of the answer, or None while the store cannot be read."""
 

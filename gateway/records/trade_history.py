@@ -12,11 +12,11 @@ from sys import intern
 from typing import Final
 
 from replicated_exchange.oms.commands import (
-    BustTrades,
     Command,
     CommandKind,
     EarlierTrade,
     ExecutedSide,
+    FullBustTrades,
 )
 from replicated_exchange.oms.events import (
     AuctionExecuted,
@@ -158,7 +158,7 @@ class TradeHistory:
             earlier = tuple(
                 each for symbol in symbols for each in self._last_trades(symbol, most, numbers[0])
             )
-            yield (*BustTrades(CommandKind.BUST_TRADES, tuple(sides), prices, reason), earlier)
+            yield FullBustTrades(CommandKind.BUST_TRADES, tuple(sides), prices, reason, earlier)
 
     def _last_trades(self, symbol: str, most: int, busted: int) -> Iterator[EarlierTrade]:
         """The further periods since an older `busted` trade share the same number of rows."""

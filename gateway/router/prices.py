@@ -5,7 +5,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from itertools import islice
-from typing import Final
+from typing import Final, TypeAlias
 
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.gateway.router.initiator import Initiator
@@ -43,6 +43,12 @@ _TOP_OF_BOOK, _PRICE_DEPTH = "1", "2"  # MDBookType(1021)
 _USUAL_ROUND_LOT: Final = 100
 
 logger = system.logger(__name__)
+
+
+Quote: TypeAlias = tuple[str, int, int, int, int]
+"""A symbol, the price and the shares of its best bid, and those of its best offer."""
+Depth: TypeAlias = tuple[str, Levels, Levels]
+"""A symbol, and its bids and offers behind the best ones."""
 
 
 class VenuePrices:
@@ -241,9 +247,9 @@ class VenuePrices:
     def next_changed(self) -> list[str]:
         return list(islice(self.changed, QUOTES_TOGETHER))
 
-    def take(self, symbols: Sequence[str]) -> tuple[tuple[tuple[object, ...], ...], ...]:
-        """The fields of ReportVenue with the present prices of these instruments, which then count
-        as reported."""
+    def take(self, symbols: Sequence[str]) -> tuple[tuple[Quote, ...], tuple[Depth, ...]]:
+        """`quotes` and `depth` of ReportVenue with the present prices of these instruments, which
+        then count as reported."""
         best, depth = [], []
         for symbol in symbols:
             self.changed.pop(symbol, None)
@@ -252,7 +258,7 @@ class VenuePrices:
             best.append((symbol, *(bids[0] if bids else (0, 0)), *(asks[0] if asks else (0, 0))))
             if bids[1:] or asks[1:]:
                 depth.append((symbol, bids[1:], asks[1:]))
-        return (tuple(best), tuple(depth)) if depth else (tuple(best),)
+        return tuple(best), tuple(depth)
 
     def _note(self, symbol: str) -> None:
         """An instrument's book may have changed."""

@@ -3,9 +3,9 @@ messages out."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
-from typing import Any, Final
+from typing import Final
 
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.server import bugs
@@ -17,7 +17,8 @@ from replicated_exchange.gateway.router.prices import VenuePrices
 from replicated_exchange.gateway.router.settings import RouterSettings, VenueSettings
 from replicated_exchange.gateway.router.subscriptions import ALL
 from replicated_exchange.matching.types import Side
-from replicated_exchange.oms.commands import Command, CommandKind
+from replicated_exchange.oms import wire
+from replicated_exchange.oms.commands import Command, CommandKind, FullReportVenue
 from replicated_exchange.oms.events import (
     ChildEnded,
     ChildRecalled,
@@ -27,6 +28,7 @@ from replicated_exchange.oms.events import (
 )
 from replicated_exchange.oms.events.routing import OF_THE_ROUTER
 from replicated_exchange.oms.events.table import decode
+from replicated_exchange.oms.queries import answers
 from replicated_exchange.protocols.fix import FixMessage
 
 REPORT_EVERY_NS: Final = 500 * 10**6
@@ -93,7 +95,7 @@ class Venue:
                 if each.is_active:
                     each.end(INTERNAL_ERROR, now_ns)
 
-    def on_event(self, event: Any, time_ns: int, now_ns: int) -> None:
+    def on_event(self, event: wire.EventRecord, time_ns: int, now_ns: int) -> None:
         if isinstance(event, OrderRouted):
             asked = event.symbol, event.side, event.quantity, event.price
             shown = self.prices.shares_at(event.symbol, event.side, event.price)
@@ -151,9 +153,17 @@ class Venue:
         self._report_number = self._submit_prices(self.prices.next_changed() if is_up else ())
 
     def _submit_prices(self, symbols: Sequence[str]) -> int:
-        head = int(CommandKind.REPORT_VENUE), OF_THE_ROUTER, self.settings.name
-        life = self.is_up, self.for_orders.latency_ns // 1000
-        return self._submit((*head, *life, *self.prices.take(symbols)))
+        quotes, depth = self.prices.take(symbols)
+        command = FullReportVenue(
+            int(CommandKind.REPORT_VENUE),
+            OF_THE_ROUTER,
+            venue=self.settings.name,
+            is_up=self.is_up,
+            latency_us=self.for_orders.latency_ns // 1000,
+            quotes=quotes,
+            depth=depth,
+        )
+        return self._submit(wire.trimmed(command))
 
 
 class Router:
@@ -169,13 +179,21 @@ class Router:
         self._new: set[int] | None = set()
         """Until the start: the children of which events have told."""
 
-    def start(self, exchange_id: str, rows: Iterable[Mapping[str, Any]]) -> None:
+    def start(self, exchange_id: str, rows: Iterable[answers.Child]) -> None:
         """`rows` are those of oms.operators.routing.children_page."""
         found: dict[str, list[Child]] = {name: [] for name in self.venues}
-        fields = "child_id", "symbol", "side", "quantity", "price", "routed_ns", "is_recalled"
         for row in rows:
             if row["venue"] in found and row["child_id"] not in (self._new or ()):
-                found[row["venue"]].append(Child(*(row[name] for name in fields)))
+                child = Child(
+                    row["child_id"],
+                    row["symbol"],
+                    row["side"],
+                    row["quantity"],
+                    row["price"],
+                    row["routed_ns"],
+                    row["is_recalled"],
+                )
+                found[row["venue"]].append(child)
         self._new = None
         for name, venue in self.venues.items():
             venue.children.start(exchange_id, found[name])

@@ -54,7 +54,7 @@ def test_a_list_of_positions_says_how_many_it_omits(monkeypatch, most, omitted):
     market.apply((Kind.ADJUST_POSITIONS, [("A", "MSFT", 5, 0), ("A", "AAPL", 7, 0)]))
     head, *listed = market.apply((Kind.QUERY_POSITIONS, "A", 1, "Q", ""))
     assert (decode(head).omitted, len(listed)) == (omitted, most)
-    _, fields = positions(head, 1, "20270104")
+    _, fields = positions(decode(head), 1, "20270104")
     assert f"729={omitted}\x01" in fields
     assert ("58=The first 1 of 2 positions follow" in fields) is bool(omitted)
     assert decode(market.apply((Kind.QUERY_POSITIONS, "A", 1, "Q", "MSFT"))[1]).quantity == 5

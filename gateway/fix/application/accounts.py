@@ -17,7 +17,6 @@ from replicated_exchange.oms.accounts.limits import AccountType, Scope, Status
 from replicated_exchange.oms.accounts.statuses import Party
 from replicated_exchange.oms.events import (
     AccountReported,
-    Event,
     LimitNeared,
     PositionListed,
     StatusSet,
@@ -68,10 +67,11 @@ def _whose(account: str, firm: str, account_type: int) -> str:
     return f"453=1\x01448={firm}\x01447=D\x01452=1\x011={account}\x01581={kind}\x01"
 
 
-def positions(event: Event, event_seq: int, transact_time: str, lacking: str = "") -> Message:
+def positions(
+    listed: PositionListed, event_seq: int, transact_time: str, lacking: str = ""
+) -> Message:
     """The message of a PositionListed. The first event of an answer gives the count, and warns with
     the text `lacking` if there is one."""
-    listed = PositionListed(*event)
     head = f"721={event_seq}\x01710={listed.request_id}\x01"
     whose = _whose(listed.account, listed.firm, listed.account_type)
     if listed.symbol == "":
@@ -103,9 +103,8 @@ def positions(event: Event, event_seq: int, transact_time: str, lacking: str = "
     )
 
 
-def collateral(event: Event, event_seq: int) -> Message:
+def collateral(account: AccountReported, event_seq: int) -> Message:
     """The message of an AccountReported."""
-    account = AccountReported(*event)
     if not account.is_counted:
         text = NOT_COUNTED if account.firm else foreign_account_text(account.account)
         return COLLATERAL_ACK, collateral_refused(account.request_id, text)
@@ -123,18 +122,16 @@ def collateral(event: Event, event_seq: int) -> Message:
     )
 
 
-def status_news(event: Event) -> Message:
+def status_news(status: StatusSet) -> Message:
     """News(B) of a StatusSet."""
-    status = StatusSet(*event)
     who = Party(status.scope, status.name, status.symbol).describe()
     name = Status(status.status).name.lower()
     setter = "Your firm" if status.by_firm else "The exchange"
     return news(f"{setter} has set {who} to {name}", _STATUS_LINES[status.status])
 
 
-def limit_news(event: Event) -> Message:
+def limit_news(near: LimitNeared) -> Message:
     """News(B) of a LimitNeared."""
-    near = LimitNeared(*event)
     is_money = near.control != ORDERS
     used, most = (format_amount(n) if is_money else f"{n:,}" for n in (near.used, near.limit))
     who = f"{Scope(near.scope).name.lower()} {near.name}"

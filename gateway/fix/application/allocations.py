@@ -14,7 +14,7 @@ from replicated_exchange.gateway.fix.application.dialects import Dialect
 from replicated_exchange.gateway.fix.application.terms import SHARES, Refusal, not_supported
 from replicated_exchange.gateway.fix.application.texts import Message
 from replicated_exchange.oms.commands import AllocateShares, CommandKind
-from replicated_exchange.oms.events import AllocationAnswered, Event
+from replicated_exchange.oms.events import AllocationAnswered
 from replicated_exchange.oms.events.clearing import AllocationRefusal
 from replicated_exchange.protocols.fix import FixMessage, encode_body, parse_quantity
 from replicated_exchange.protocols.fix_dictionary import FIX44
@@ -61,9 +61,10 @@ def read_allocation(message: FixMessage, seq: int, session: str) -> AllocateShar
         return Rejection(_OTHER, "A new allocation has no RefAllocID(72); leave it out")
     if action != _NEW and not replaces:
         return Rejection(_OTHER, "RefAllocID(72) is missing; name the allocation to reverse")
-    head = int(CommandKind.ALLOCATE_SHARES), session, seq, get(70) or "", replaces
+    kind = int(CommandKind.ALLOCATE_SHARES)
+    alloc_id = get(70) or ""
     if action == _CANCEL:
-        return AllocateShares(*head, (), (), "", 0, 0, 0, 0, 0)
+        return AllocateShares(kind, session, seq, alloc_id, replaces, orders=(), shares=())
     side = _SIDES.get(get(54) or "")
     if side is None:
         return _not_supported(54, get(54), "use 1 (buy), 2 (sell), 5 (sell short)")
@@ -76,8 +77,21 @@ def read_allocation(message: FixMessage, seq: int, session: str) -> AllocateShar
         return shares
     if isinstance(price, Rejection):
         return price
-    block = get(55) or "", side, sum(quantity for _, quantity in shares)
-    return AllocateShares(*head, orders, shares, *block, *price, int(get(75) or 0))
+    return AllocateShares(
+        kind,
+        session,
+        seq,
+        alloc_id,
+        replaces,
+        orders,
+        shares,
+        symbol=get(55) or "",
+        side=side,
+        quantity=sum(quantity for _, quantity in shares),
+        avg_price=price.price,
+        tolerance=price.tolerance,
+        trade_date=int(get(75) or 0),
+    )
 
 
 def _not_supported(tag: int, found: str | None, advice: str, code: int = _OTHER) -> Rejection:
@@ -165,9 +179,8 @@ def rejected(alloc_id: str, date: str, now: str, why: Rejection, dialect: Dialec
     return ALLOCATION_ACK, encode_body([*fields, (58, text[:1].upper() + text[1:])])
 
 
-def allocation_ack(event: Event, transact_time: str, dialect: Dialect) -> Message:
+def allocation_ack(answer: AllocationAnswered, transact_time: str, dialect: Dialect) -> Message:
     """The message of an AllocationAnswered."""
-    answer = AllocationAnswered(*event)
     date = str(answer.trade_date or transact_time[:8])
     if answer.refusal:
         why = Rejection(_CODES.get(answer.refusal, _OTHER), answer.text)

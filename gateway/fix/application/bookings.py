@@ -3,12 +3,11 @@
 from __future__ import annotations
 
 from replicated_exchange.gateway.fix.application.texts import Message, money
-from replicated_exchange.oms.events import BookingReason, BookingReported, Event
+from replicated_exchange.oms.events import BookingReason, BookingReported
 
 
-def booking_news(event: Event) -> Message:
+def booking_news(booked: BookingReported) -> Message:
     """The message of a BookingReported. Each line of its text is NAME=VALUE, for programs."""
-    booked = BookingReported(*event)
     reason = BookingReason(booked.reason).name
     facts: dict[str, object] = {
         "booking": booked.number,

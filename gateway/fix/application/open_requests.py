@@ -16,7 +16,8 @@ from collections import Counter, deque
 from collections.abc import Mapping
 from typing import Final
 
-from replicated_exchange.oms.commands import Command, QueryOrders
+from replicated_exchange.oms import wire
+from replicated_exchange.oms.commands import Command, FullQueryOrders
 from replicated_exchange.oms.events import (
     Event,
     EventKind,
@@ -105,18 +106,11 @@ LISTED_KINDS: Final = {
 """The events that form a long answer -> the MsgType that they answer."""
 
 
-def page_query(command: Command) -> QueryOrders:
-    """A QueryOrders without the account with which it may end."""
-    return QueryOrders(*command[: len(QueryOrders._fields)])
-
-
-def next_page(first: Command, last: OrderListed) -> Command:
+def next_page(first: FullQueryOrders, last: OrderListed) -> Command:
     """The QueryOrders for the orders after `last`. Only the first page consumes the MsgSeqNum,
     because the numbers may restart at 1 before a later one is applied."""
-    query = page_query(first)._replace(
-        msg_seq_num=0, request_id=last.request_id, after_order_id=last.order_id
-    )
-    return query + first[len(query) :]
+    query = first._replace(msg_seq_num=0, request_id=last.request_id, after_order_id=last.order_id)
+    return wire.trimmed(query)
 
 
 class Listings:
@@ -124,7 +118,7 @@ class Listings:
 
     def __init__(self) -> None:
         self._counts: Counter[str] = Counter()
-        self._pages: dict[str, tuple[Command, int]] = {}
+        self._pages: dict[str, tuple[FullQueryOrders, int]] = {}
         """MassStatusReqID(584) -> the request, and the orders reported on its current page."""
 
     def refusal(self, message: FixMessage) -> str | None:
@@ -143,16 +137,21 @@ class Listings:
         """Count the commands of a query that goes to the cluster."""
         self._counts[msg_type] += len(commands)
         if msg_type == "AF":
-            self._pages[page_query(commands[0]).request_id] = commands[0], 0
+            query = wire.read(FullQueryOrders, commands[0])
+            self._pages[query.request_id] = query, 0
 
     def count(self, event: Event) -> Command | None:
         """Count an event of LISTED_KINDS. After the last order of a page, return the request for
         the next page."""
         msg_type = LISTED_KINDS[event[0]]
         if msg_type == "AF":
-            return self._next_page(OrderListed(*event))
-        listed = PositionListed if msg_type == "AN" else InstrumentsListed
-        is_last = msg_type == "V" or listed(*event).remaining == 0
+            return self._next_page(wire.read(OrderListed, event))
+        if msg_type == "AN":
+            is_last = wire.read(PositionListed, event).remaining == 0
+        elif msg_type == "x":
+            is_last = wire.read(InstrumentsListed, event).remaining == 0
+        else:
+            is_last = True  # each book has a command of its own
         if is_last and self._counts[msg_type]:  # an earlier process may have asked
             self._counts[msg_type] -= 1
         return None

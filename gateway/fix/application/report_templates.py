@@ -26,7 +26,7 @@ from replicated_exchange.gateway.templates import (
     text_mark,
 )
 from replicated_exchange.native.events import unpack
-from replicated_exchange.oms import events
+from replicated_exchange.oms import events, wire
 from replicated_exchange.oms.events import Event, EventKind, RejectReason
 from replicated_exchange.oms.events.linked_orders import ListMember, ListReported, OrderActivated
 from replicated_exchange.oms.linked_orders import ORDERS_OF, Link
@@ -104,7 +104,8 @@ def _learn(
         if event[0] not in _FIELDS or (has_notes and event[0] in _NOTED):
             return None
         values = list(_named_values(_FIELDS[event[0]], event))
-        if event[0] == EventKind.LIST_REPORTED and not _is_usual_list(ListReported(*event)):
+        is_list = event[0] == EventKind.LIST_REPORTED
+        if is_list and not _is_usual_list(wire.read(ListReported, event)):
             return None
         return _examined(values, variables) or template_of(
             partial(_report_marked, reporter, dialect, event, values, variables)
@@ -133,7 +134,7 @@ def _is_usual_list(listed: ListReported) -> bool:
     for row in listed.orders:
         order = ListMember(*row)
         amounts = order.quantity, order.cum_qty, order.leaves_qty, order.cum_value
-        is_whole = len(row) > ListMember._fields.index("leaves_qty")
+        is_whole = "leaves_qty" in ListMember._fields[: len(row)]
         if not is_whole or any(type(amount) is not int or amount < 0 for amount in amounts):
             return False
         if bool(order.cum_qty) != bool(order.cum_value):

@@ -20,7 +20,7 @@ StopPx(99) and ExpireTime(126), which FIX requires in every report of such an or
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Final, NamedTuple
+from typing import Final, NamedTuple, TypeAlias, TypeVar
 
 from replicated_exchange.cluster.gaps import SHARD_NUMBERS
 from replicated_exchange.gateway.fix.application.accounts import (
@@ -50,11 +50,16 @@ from replicated_exchange.gateway.fix.application.texts import (
 )
 from replicated_exchange.gateway.price_texts import average_text, price_text
 from replicated_exchange.matching.types import OrderType
+from replicated_exchange.oms import wire
 from replicated_exchange.oms.events import (
     BEFORE_TERMS,
-    ORDER_FIELDS,
+    AccountCalled,
+    AccountReported,
     AdjustmentCause,
+    AllocationAnswered,
+    BookingReported,
     BookReported,
+    CallEnded,
     CancelPending,
     CancelReason,
     CancelRejected,
@@ -64,6 +69,8 @@ from replicated_exchange.oms.events import (
     ExecutionBusted,
     InstrumentsListed,
     InstrumentStatusReported,
+    LimitNeared,
+    LiquidationOrdered,
     Liquidity,
     MarketStatusReported,
     OrderAccepted,
@@ -74,19 +81,28 @@ from replicated_exchange.oms.events import (
     OrderExecutedAway,
     OrderFields,
     OrderListed,
+    OrderModified,
     OrderReduced,
     OrderRejected,
+    OrderReleased,
     OrderReplaced,
     OrderRestated,
     OrdersCanceled,
     OrderStatusReported,
+    OrderTriggered,
     OrdStatus,
+    PositionListed,
     RejectReason,
+    StatusSet,
     TradingState,
 )
 from replicated_exchange.oms.events.codes import ADDING, REMOVING
-from replicated_exchange.oms.events.linked_orders import ListMember, ListOccasion, ListReported
-from replicated_exchange.oms.events.table import EVENT_TYPES
+from replicated_exchange.oms.events.linked_orders import (
+    ListMember,
+    ListOccasion,
+    ListReported,
+    OrderActivated,
+)
 from replicated_exchange.oms.linked_orders import Link
 from replicated_exchange.oms.price import format_price
 from replicated_exchange.oms.queries.instrument_names import security_desc
@@ -104,21 +120,6 @@ NO_ORDER_ID: Final = "NONE"
 _MARKET: Final = int(OrderType.MARKET)
 _PEGGED: Final = int(OrderType.PEGGED)
 _STOPS: Final = (int(OrderType.STOP), int(OrderType.STOP_LIMIT))
-_ORDER_FIELDS: Final = len(ORDER_FIELDS)
-# The frequent reports read their events by index, which is faster than making a named tuple.
-_ORDER_TYPE: Final = ORDER_FIELDS.index("order_type")
-_LEAVES_QTY: Final = ORDER_FIELDS.index("leaves_qty")
-_ORD_STATUS: Final = ORDER_FIELDS.index("ord_status")
-_ORIG_OF_REPLACED: Final = OrderReplaced._fields.index("orig_cl_ord_id")
-_TERMS_OF_ACCEPTED: Final = OrderAccepted._fields.index("terms")
-_TERMS_OF_REPLACED: Final = OrderReplaced._fields.index("terms")
-_PREVENTED_OF_REDUCED: Final = OrderReduced._fields.index("prevented")
-_FEE: Final = OrderExecuted._fields.index("fee")
-_LINKS: Final = {
-    kind: row.tuple_class._fields.index("link")
-    for kind, row in EVENT_TYPES.items()
-    if "link" in row.tuple_class._fields
-}
 _OMITTED: Final = ("", "")
 _CARRY_THE_LIMIT: Final = (
     int(EventKind.ORDER_ACCEPTED),
@@ -143,7 +144,6 @@ _UNSOLICITED: Final = frozenset((
     CancelReason.TRADE_THROUGH,
 ))  # fmt: skip
 """Cancel reasons that neither the client nor the order's terms caused."""
-_REDUCED: Final = int(EventKind.ORDER_REDUCED)
 _PARTIAL_DECLINE: Final = 5  # ExecRestatementReason(378)
 _CORPORATE_ACTION: Final = 0
 _STATUS_EXPIRED: Final = int(OrdStatus.EXPIRED)
@@ -173,6 +173,15 @@ _NO_SYMBOL: Final = "[N/A]"
 """Symbol(55) of a report about all orders, or of an OUCH order with a blank Symbol."""
 
 
+_Order: TypeAlias = (
+    OrderAccepted | OrderExecuted | OrderExecutedAway | CancelPending | OrderCanceled
+    | ExecutionBusted | OrderReplaced | OrderReduced | OrderModified | OrderTriggered
+    | OrderActivated | OrderRestated | OrderAdjusted | OrderDelayed | OrderReleased
+    | OrderRejected | OrderStatusReported | OrderListed
+)  # fmt: skip
+"""The events of an ExecutionReport(8). Besides the OrderFields, each has `terms` and `link`."""
+
+
 class _Occasion(NamedTuple):
     """The arguments of application_message() besides the event."""
 
@@ -183,7 +192,7 @@ class _Occasion(NamedTuple):
 
 
 def _order_report(
-    event: Event,
+    order: _Order,
     exec_id: int,
     exec_type: str,
     transact_time: str,
@@ -191,54 +200,49 @@ def _order_report(
     more: str,
     dialect: Dialect,
 ) -> str:
-    """The ExecutionReport of an event that starts with ORDER_FIELDS. `orig` is OrigClOrdID(41) or
-    ""; `more` holds the fields specific to the event."""
-    kind, _, cl_ord_id, order_id, account, symbol, side, order_type, time_in_force = event[:9]
-    quantity, price, cum_qty, leaves_qty, cum_value, ord_status = event[9:15]
+    """The ExecutionReport of an event. `orig` is OrigClOrdID(41) or ""; `more` holds the fields
+    specific to the event."""
     orig_text = f"41={orig}\x01" if orig else ""
-    price_field = f"44={price_text(price)}\x01" if price > 0 else ""
-    if order_type == _PEGGED and kind not in _CARRY_THE_LIMIT:
-        price_field = dialect.optional(839, price_text(price)) if price > 0 else ""
-    status: object = _EXPIRED if ord_status == _STATUS_EXPIRED else ord_status
-    type_text, time_text = dialect.type_and_time.get((order_type, time_in_force), _OMITTED)
-    average = average_text(cum_value, cum_qty) if cum_qty else "0"
+    if order.price <= 0:
+        price_field = ""
+    elif order.order_type == _PEGGED and order.kind not in _CARRY_THE_LIMIT:
+        price_field = dialect.optional(839, price_text(order.price))
+    else:
+        price_field = f"44={price_text(order.price)}\x01"
+    status = _EXPIRED if order.ord_status == _STATUS_EXPIRED else order.ord_status
+    type_and_time = order.order_type, order.time_in_force
+    type_text, time_text = dialect.type_and_time.get(type_and_time, _OMITTED)
+    average = average_text(order.cum_value, order.cum_qty) if order.cum_qty else "0"
     return (
-        f"37={order_id or NO_ORDER_ID}\x0111={cl_ord_id}\x01{orig_text}17={exec_id}\x01"
-        f"150={exec_type}\x0139={status}\x011={account}\x0155={symbol or _NO_SYMBOL}\x01"
-        f"54={side or _UNDISCLOSED}\x01"
-        f"38={quantity}\x01{type_text}{price_field}{time_text}{lasting_terms_text(event)}{more}"
-        f"{_list_id(event)}"
-        f"151={leaves_qty}\x0114={cum_qty}\x016={average}\x0160={transact_time}\x01"
+        f"37={order.order_id or NO_ORDER_ID}\x0111={order.cl_ord_id}\x01{orig_text}"
+        f"17={exec_id}\x01150={exec_type}\x0139={status}\x011={order.account}\x01"
+        f"55={order.symbol or _NO_SYMBOL}\x0154={order.side or _UNDISCLOSED}\x01"
+        f"38={order.quantity}\x01{type_text}{price_field}{time_text}"
+        f"{_lasting_terms_text(order)}{more}{_list_id(order)}"
+        f"151={order.leaves_qty}\x0114={order.cum_qty}\x016={average}\x0160={transact_time}\x01"
     )
 
 
-def lasting_terms_text(event: Event) -> str:
+def _lasting_terms_text(order: _Order) -> str:
     """The terms that every report of an order carries."""
-    before = BEFORE_TERMS.get(event[0])
-    if before is None or len(event) <= len(before) or not event[len(before)]:
+    if not order.terms or order.kind not in BEFORE_TERMS:
         return ""
-    terms = Terms(*event[len(before)])
+    terms = Terms(*order.terms)
     stop = f"99={format_price(max(terms.stop_price, 0))}\x01" if terms.stop_price else ""
     end = format_utc_timestamp(terms.expire_time_ns) if terms.expire_time_ns else ""
     book = f"30={MIDPOINT_BOOK}\x01" if terms.in_midpoint_book else ""
     return f"{stop}126={end}\x01{book}" if end else stop + book
 
 
-def _link_of(event: Event) -> Link | None:
-    place = _LINKS.get(event[0], len(event))
-    return Link(*event[place]) if len(event) > place and event[place] else None
-
-
-def _list_id(event: Event) -> str:
+def _list_id(order: _Order) -> str:
     """ListID(66) of a linked order."""
-    link = _link_of(event)
-    return f"66={link.list_id}\x01" if link is not None and link.list_id else ""
+    list_id = Link(*order.link).list_id if order.link else ""
+    return f"66={list_id}\x01" if list_id else ""
 
 
-def _not_working(event: Event, dialect: Dialect) -> str:
+def _not_working(order: _Order, dialect: Dialect) -> str:
     """WorkingIndicator(636) and Text(58) of an exit that is held."""
-    link = _link_of(event)
-    if link is None or not link.is_held:
+    if not (order.link and Link(*order.link).is_held):
         return ""
     return f"{dialect.optional(636, 'N')}58=The order is held until the entry is filled\x01"
 
@@ -253,15 +257,15 @@ def _plain(dialect: Dialect) -> str:
     return _NEW_MESSAGE if dialect.exec_trans_type else ""
 
 
-def _accepted(event: Event, exec_id: int, transact_time: str, dialect: Dialect) -> str:
+def _accepted(order: OrderAccepted, exec_id: int, transact_time: str, dialect: Dialect) -> str:
     more = _plain(dialect)
-    if len(event) > _TERMS_OF_ACCEPTED:
-        more += terms_text(event[_TERMS_OF_ACCEPTED], dialect)
-        if held := _not_working(event, dialect):
+    if order.terms or order.link:
+        more += terms_text(order.terms, dialect)
+        if held := _not_working(order, dialect):
             more += held
-        elif event[_ORDER_TYPE] in _STOPS:
+        elif order.order_type in _STOPS:
             more += dialect.optional(636, "N")
-    return _order_report(event, exec_id, "0", transact_time, "", more, dialect)
+    return _order_report(order, exec_id, "0", transact_time, "", more, dialect)
 
 
 def _commission(fee: int) -> str:
@@ -269,45 +273,43 @@ def _commission(fee: int) -> str:
     return f"12={'-' if fee < 0 else ''}{price_text(abs(fee))}\x0113=3\x01" if fee else ""
 
 
-def _executed(event: Event, exec_id: int, transact_time: str, dialect: Dialect) -> str:
-    last_qty, last_price, match_number, liquidity = event[_ORDER_FIELDS : _ORDER_FIELDS + 4]
-    more = f"32={last_qty}\x0131={price_text(last_price)}\x01"
-    if len(event) > _FEE:
-        more += _commission(event[_FEE])
+def _executed(fill: OrderExecuted, exec_id: int, transact_time: str, dialect: Dialect) -> str:
+    more = f"32={fill.last_qty}\x0131={price_text(fill.last_price)}\x01{_commission(fill.fee)}"
     if dialect.exec_trans_type:
-        exec_type = "1" if event[_LEAVES_QTY] else "2"
+        exec_type = "1" if fill.leaves_qty else "2"
         more = _NEW_MESSAGE + more
-        return _order_report(event, exec_id, exec_type, transact_time, "", more, dialect)
-    last_liquidity = _LAST_LIQUIDITY[liquidity]
-    more += f"{dialect.match_number_tag}={match_number}\x01"
+        return _order_report(fill, exec_id, exec_type, transact_time, "", more, dialect)
+    last_liquidity = _LAST_LIQUIDITY[fill.liquidity]
+    more += f"{dialect.match_number_tag}={fill.match_number}\x01"
     if last_liquidity <= dialect.highest_last_liquidity:
         more += f"851={last_liquidity}\x01"
-    return _order_report(event, exec_id, "F", transact_time, "", more, dialect)
+    return _order_report(fill, exec_id, "F", transact_time, "", more, dialect)
 
 
-def _executed_away(event: Event, exec_id: int, transact_time: str, dialect: Dialect) -> str:
+def _executed_away(
+    fill: OrderExecutedAway, exec_id: int, transact_time: str, dialect: Dialect
+) -> str:
     """A fill at the venue LastMkt(30). It has no match number."""
-    fill = OrderExecutedAway(*event)
     more = f"{_plain(dialect)}32={fill.last_qty}\x0131={price_text(fill.last_price)}\x01"
     more += f"30={fill.venue}\x01{_commission(fill.fee)}{dialect.optional(851, _ROUTED_OUT)}"
     in_4_2 = "2" if fill.ord_status == OrdStatus.FILLED else "1"
     exec_type = in_4_2 if dialect.exec_trans_type else "F"
-    return _order_report(event, exec_id, exec_type, transact_time, "", more, dialect)
+    return _order_report(fill, exec_id, exec_type, transact_time, "", more, dialect)
 
 
-def _cancel_pending(event: Event, exec_id: int, transact_time: str, dialect: Dialect) -> str:
-    pending = CancelPending(*event)
+def _cancel_pending(
+    pending: CancelPending, exec_id: int, transact_time: str, dialect: Dialect
+) -> str:
     orig = pending.cl_ord_id if pending.request else ""
-    head = *event[:2], pending.request or pending.cl_ord_id, *event[3:_ORD_STATUS]
-    event = (*head, _PENDING_CANCEL, *event[_ORD_STATUS + 1 :])
+    cl_ord_id = pending.request or pending.cl_ord_id
+    pending = pending._replace(cl_ord_id=cl_ord_id, ord_status=_PENDING_CANCEL)
     more = f"{_plain(dialect)}58=The order ends when the other venues have answered\x01"
-    return _order_report(event, exec_id, str(_PENDING_CANCEL), transact_time, orig, more, dialect)
+    return _order_report(pending, exec_id, str(_PENDING_CANCEL), transact_time, orig, more, dialect)
 
 
-def _busted(event: Event, exec_id: int, transact_time: str, dialect: Dialect) -> str:
+def _busted(busted: ExecutionBusted, exec_id: int, transact_time: str, dialect: Dialect) -> str:
     """Trade Cancel, in 4.2 by ExecTransType(20). ExecRefID(19) is the ExecID of the trade's
     report."""
-    busted = ExecutionBusted(*event)
     more = f"19={busted.execution_seq}\x0132={busted.last_qty}\x01"
     more += f"31={price_text(busted.last_price)}\x01{_commission(busted.fee)}"
     text = "The exchange has busted the trade; its quantity is not restored to the order"
@@ -320,18 +322,18 @@ def _busted(event: Event, exec_id: int, transact_time: str, dialect: Dialect) ->
     if dialect.exec_trans_type:
         more = _CANCEL_MESSAGE + more
         exec_type = status_text(busted.ord_status)
-        return _order_report(event, exec_id, exec_type, transact_time, "", more, dialect)
+        return _order_report(busted, exec_id, exec_type, transact_time, "", more, dialect)
     if not busted.venue:
         more += f"{dialect.match_number_tag}={busted.match_number}\x01"
-    return _order_report(event, exec_id, _TRADE_CANCEL, transact_time, "", more, dialect)
+    return _order_report(busted, exec_id, _TRADE_CANCEL, transact_time, "", more, dialect)
 
 
-def _canceled(event: Event, exec_id: int, transact_time: str, dialect: Dialect) -> str:
-    canceled = OrderCanceled(*event)
+def _canceled(canceled: OrderCanceled, exec_id: int, transact_time: str, dialect: Dialect) -> str:
     text = CANCEL_TEXTS[canceled.reason]
     more = f"58={text}\x01" if text else ""
     if canceled.prevented:
-        more = f"378={dialect.self_trade_reasons[canceled.prevented[3]]}\x01{more}"
+        _, _, _, self_trade_action = canceled.prevented
+        more = f"378={dialect.self_trade_reasons[self_trade_action]}\x01{more}"
     elif canceled.reason == CancelReason.HALTED:
         more = f"378={dialect.halt_reason}\x01{more}"
     elif canceled.reason == CancelReason.CORPORATE_ACTION:
@@ -341,7 +343,7 @@ def _canceled(event: Event, exec_id: int, transact_time: str, dialect: Dialect) 
     more = _plain(dialect) + more
     exec_type = status_text(canceled.ord_status)
     orig = canceled.orig_cl_ord_id
-    return _order_report(event, exec_id, exec_type, transact_time, orig, more, dialect)
+    return _order_report(canceled, exec_id, exec_type, transact_time, orig, more, dialect)
 
 
 def status_text(ord_status: int) -> str:
@@ -349,65 +351,68 @@ def status_text(ord_status: int) -> str:
     return _EXPIRED if ord_status == OrdStatus.EXPIRED else str(ord_status)
 
 
-def _replaced(event: Event, exec_id: int, transact_time: str, dialect: Dialect) -> str:
+def _replaced(order: OrderReplaced, exec_id: int, transact_time: str, dialect: Dialect) -> str:
     more = _plain(dialect)
-    if len(event) > _TERMS_OF_REPLACED:
-        more += terms_text(event[_TERMS_OF_REPLACED], dialect) + _not_working(event, dialect)
-    if dialect.replaced_status and event[_ORD_STATUS] == OrdStatus.NEW:
-        event = (*event[:_ORD_STATUS], dialect.replaced_status, *event[_ORD_STATUS + 1 :])
-    return _order_report(
-        event, exec_id, "5", transact_time, event[_ORIG_OF_REPLACED], more, dialect
-    )
+    if order.terms or order.link:
+        more += terms_text(order.terms, dialect) + _not_working(order, dialect)
+    if dialect.replaced_status and order.ord_status == OrdStatus.NEW:
+        order = order._replace(ord_status=dialect.replaced_status)
+    return _order_report(order, exec_id, "5", transact_time, order.orig_cl_ord_id, more, dialect)
 
 
-def _reduced(event: Event, exec_id: int, transact_time: str, dialect: Dialect) -> str:
-    """An OUCH client reduced the order or changed its kind of sale, or self-trade prevention,
-    another order of its list or its position reduced it."""
-    is_prevented = event[0] == _REDUCED and len(event) > _PREVENTED_OF_REDUCED
-    if is_prevented and event[_PREVENTED_OF_REDUCED]:
-        more = f"{_plain(dialect)}378={_PARTIAL_DECLINE}\x01"
-        more += f"58={CANCEL_TEXTS[CancelReason.SELF_TRADE]}\x01"
-        return _order_report(event, exec_id, _RESTATED, transact_time, "", more, dialect)
-    if event[0] == _REDUCED and (_link_of(event) or OrderReduced(*event).reason):
-        more = f"{_plain(dialect)}378={_PARTIAL_DECLINE}\x01"
-        reason = OrderReduced(*event).reason
-        with_list = "The order has been reduced with another order of its list"
-        more += f"58={CANCEL_TEXTS[CancelReason(reason)] if reason else with_list}\x01"
-        return _order_report(event, exec_id, _RESTATED, transact_time, "", more, dialect)
-    return _order_report(event, exec_id, "5", transact_time, "", _plain(dialect), dialect)
+def _modified(
+    order: OrderModified | OrderReduced, exec_id: int, transact_time: str, dialect: Dialect
+) -> str:
+    """An OUCH client reduced the order or changed its kind of sale."""
+    return _order_report(order, exec_id, "5", transact_time, "", _plain(dialect), dialect)
 
 
-def _triggered(event: Event, exec_id: int, transact_time: str, dialect: Dialect) -> str:
+def _reduced(order: OrderReduced, exec_id: int, transact_time: str, dialect: Dialect) -> str:
+    """Self-trade prevention, the position, another order of the list or the client reduced the
+    order."""
+    if order.prevented:
+        text = CANCEL_TEXTS[CancelReason.SELF_TRADE]
+    elif order.reason:
+        text = CANCEL_TEXTS[CancelReason(order.reason)]
+    elif order.link:
+        text = "The order has been reduced with another order of its list"
+    else:
+        return _modified(order, exec_id, transact_time, dialect)
+    more = f"{_plain(dialect)}378={_PARTIAL_DECLINE}\x0158={text}\x01"
+    return _order_report(order, exec_id, _RESTATED, transact_time, "", more, dialect)
+
+
+def _triggered(order: OrderTriggered, exec_id: int, transact_time: str, dialect: Dialect) -> str:
     """A stop order is a market or limit order from now on."""
     more = _plain(dialect)
     if dialect.triggered == _RESTATED:
         more += f"378={dialect.unsolicited_reason}\x01"
     more += f"{dialect.optional(636, 'Y')}58=A trade has triggered the stop order\x01"
-    return _order_report(event, exec_id, dialect.triggered, transact_time, "", more, dialect)
+    return _order_report(order, exec_id, dialect.triggered, transact_time, "", more, dialect)
 
 
-def _activated(event: Event, exec_id: int, transact_time: str, dialect: Dialect) -> str:
+def _activated(order: OrderActivated, exec_id: int, transact_time: str, dialect: Dialect) -> str:
     """An exit is no longer held. A stop order still waits for its trigger."""
     more = _plain(dialect)
     if dialect.triggered == _RESTATED:
         more += f"378={dialect.unsolicited_reason}\x01"
-    more += dialect.optional(636, "N" if event[_ORDER_TYPE] in _STOPS else "Y")
+    more += dialect.optional(636, "N" if order.order_type in _STOPS else "Y")
     more += "58=The entry has got its shares, so the order is active\x01"
-    return _order_report(event, exec_id, dialect.triggered, transact_time, "", more, dialect)
+    return _order_report(order, exec_id, dialect.triggered, transact_time, "", more, dialect)
 
 
-def _restated(event: Event, exec_id: int, transact_time: str, dialect: Dialect) -> str:
+def _restated(order: OrderRestated, exec_id: int, transact_time: str, dialect: Dialect) -> str:
     """An iceberg displays its next part."""
-    shown_qty = OrderRestated(*event).shown_qty
+    shown_qty = order.shown_qty
     more = f"{_plain(dialect)}378={dialect.refresh_reason}\x01"
     more += dialect.optional(1138, shown_qty)
     more += f"58={shown_qty} shares are displayed now, last in the queue of their price\x01"
-    return _order_report(event, exec_id, _RESTATED, transact_time, "", more, dialect)
+    return _order_report(order, exec_id, _RESTATED, transact_time, "", more, dialect)
 
 
-def _adjusted(event: Event, exec_id: int, transact_time: str, dialect: Dialect) -> str:
+def _adjusted(order: OrderAdjusted, exec_id: int, transact_time: str, dialect: Dialect) -> str:
     """A corporate action has changed the order, or a triggered stop starts or stops waiting."""
-    cause = OrderAdjusted(*event).cause
+    cause = order.cause
     reason, text = dialect.unsolicited_reason, "The stop-loss enters the book with its limit"
     if cause == AdjustmentCause.WAITS:
         text = "The stop-loss stays open, and waits for shares within the price band"
@@ -416,25 +421,24 @@ def _adjusted(event: Event, exec_id: int, transact_time: str, dialect: Dialect) 
     elif cause == AdjustmentCause.SPLIT:
         reason, text = _CORPORATE_ACTION, "The prices and the open shares are adjusted for a split"
     more = f"{_plain(dialect)}378={reason}\x0158={text}\x01"
-    return _order_report(event, exec_id, _RESTATED, transact_time, "", more, dialect)
+    return _order_report(order, exec_id, _RESTATED, transact_time, "", more, dialect)
 
 
-def _delayed(event: Event, exec_id: int, transact_time: str, dialect: Dialect) -> str:
+def _delayed(order: OrderDelayed, exec_id: int, transact_time: str, dialect: Dialect) -> str:
     """An order that could trade waits under fair access."""
-    wait = "end of its batch" if OrderDelayed(*event).is_batched else "delay of this instrument"
+    wait = "end of its batch" if order.is_batched else "delay of this instrument"
     more = f"{_plain(dialect)}378={dialect.unsolicited_reason}\x01{dialect.optional(636, 'N')}"
     more += f"58=The order could trade at once, and waits for the {wait}\x01"
-    return _order_report(event, exec_id, _RESTATED, transact_time, "", more, dialect)
+    return _order_report(order, exec_id, _RESTATED, transact_time, "", more, dialect)
 
 
-def _released(event: Event, exec_id: int, transact_time: str, dialect: Dialect) -> str:
+def _released(order: OrderReleased, exec_id: int, transact_time: str, dialect: Dialect) -> str:
     more = f"{_plain(dialect)}378={dialect.unsolicited_reason}\x01{dialect.optional(636, 'Y')}"
     more += "58=The order has waited, and enters the book now\x01"
-    return _order_report(event, exec_id, _RESTATED, transact_time, "", more, dialect)
+    return _order_report(order, exec_id, _RESTATED, transact_time, "", more, dialect)
 
 
-def _rejected(event: Event, exec_id: int, transact_time: str, dialect: Dialect) -> str:
-    rejected = OrderRejected(*event)
+def _rejected(rejected: OrderRejected, exec_id: int, transact_time: str, dialect: Dialect) -> str:
     text = reject_text(rejected.reason, Facts(rejected.found, rejected.limit, rejected.symbol))
     if rejected.failed_order:
         text = f"The list is rejected because of {rejected.failed_order}: {text}"
@@ -442,15 +446,15 @@ def _rejected(event: Event, exec_id: int, transact_time: str, dialect: Dialect) 
         text = f"Price(44) {money(rejected.price)} on a market order: leave it out"
     code = dialect.ord_rej_reason(rejected.reason)
     more = f"{_plain(dialect)}103={code}\x0158={text}\x01"
-    return _order_report(event, exec_id, "8", transact_time, "", more, dialect)
+    return _order_report(rejected, exec_id, "8", transact_time, "", more, dialect)
 
 
-def _status(event: Event, at: _Occasion, more: str) -> str:
+def _status(order: OrderStatusReported | OrderListed, at: _Occasion, more: str) -> str:
     exec_type = "I"
     if at.dialect.exec_trans_type:
-        exec_type = status_text(event[_ORD_STATUS])
+        exec_type = status_text(order.ord_status)
         more = _STATUS_MESSAGE + more
-    return _order_report(event, _NO_EXEC_ID, exec_type, at.transact_time, "", more, at.dialect)
+    return _order_report(order, _NO_EXEC_ID, exec_type, at.transact_time, "", more, at.dialect)
 
 
 def _no_order(asked: OrderFields, at: _Occasion, name: str, more: str) -> str:
@@ -465,13 +469,12 @@ def _no_order(asked: OrderFields, at: _Occasion, name: str, more: str) -> str:
     )
 
 
-def _status_reported(event: Event, at: _Occasion) -> Message:
-    order = OrderStatusReported(*event)
+def _status_reported(order: OrderStatusReported, at: _Occasion) -> Message:
     name = order.cl_ord_id
     note = at.notes.take(f"D{name}")
     if order.order_id:
         more = terms_text(order.terms, at.dialect) + _waiting_exit(order, at.dialect)
-        body = _status(event, at, more)
+        body = _status(order, at, more)
     else:
         text = note or f"ClOrdID(11) {name} matches no order that this session can still query"
         body = _no_order(order, at, name, f"103=5\x0158={text}\x01")
@@ -479,17 +482,16 @@ def _status_reported(event: Event, at: _Occasion) -> Message:
     return EXECUTION_REPORT, f"{body}790={request_id}\x01" if request_id else body
 
 
-def _listed(event: Event, at: _Occasion) -> Message:
+def _listed(listed: OrderListed, at: _Occasion) -> Message:
     """One order of the answer to an OrderMassStatusRequest(AF). An answer that is joined from
     several partitions has the total -1 until all have answered."""
-    listed = OrderListed(*event)
     total = f"911={listed.total}\x01" if listed.total >= 0 else ""
     is_last = "N" if listed.remaining else "Y"
     more = f"584={listed.request_id}\x01{total}912={is_last}\x01"
     if listed.order_id:
         if listed.terms:
             more = terms_text(listed.terms, at.dialect) + _waiting_exit(listed, at.dialect) + more
-        return EXECUTION_REPORT, _status(event, at, more)
+        return EXECUTION_REPORT, _status(listed, at, more)
     further = "further " if listed.total else ""
     if listed.account and not listed.total:
         more += f"103={at.dialect.ord_rej_reason(RejectReason.UNKNOWN_ACCOUNT)}\x01"
@@ -505,8 +507,7 @@ _NOTE_APPLIES: Final = frozenset(
 """The rejections that a note can explain: see requests.py."""
 
 
-def _cancel_rejected(event: Event, at: _Occasion) -> Message:
-    refused = CancelRejected(*event)
+def _cancel_rejected(refused: CancelRejected, at: _Occasion) -> Message:
     text = at.notes.take(f"9{refused.cl_ord_id}")
     if not text or refused.reason not in _NOTE_APPLIES:
         facts = Facts(refused.found, refused.limit, refused.symbol, refused.orig_cl_ord_id)
@@ -520,9 +521,8 @@ def _cancel_rejected(event: Event, at: _Occasion) -> Message:
     )
 
 
-def _mass_canceled(event: Event, at: _Occasion) -> Message:
+def _mass_canceled(canceled: OrdersCanceled, at: _Occasion) -> Message:
     """The reports of the orders follow it."""
-    canceled = OrdersCanceled(*event)
     asked = _ORDERS_OF_SYMBOL if canceled.symbol else _ALL_ORDERS
     result = f"531={asked}\x01533={canceled.canceled}\x01"
     if canceled.reason:
@@ -547,9 +547,8 @@ _EXECUTING, _CANCELING, _ALL_DONE, _LIST_REJECTED = 3, 4, 6, 7  # ListOrderStatu
 _OTHER, _UNKNOWN_ID = 0, 1  # BusinessRejectReason(380)
 
 
-def _list_status(event: Event, at: _Occasion) -> Message:
+def _list_status(listed: ListReported, at: _Occasion) -> Message:
     """A repeated ListID(66) gets the status of the first list, which may still be open."""
-    listed = ListReported(*event)
     note = at.notes.take(f"E{listed.list_id}")
     if not listed.orders:
         return _unknown_list(listed, note)
@@ -636,9 +635,8 @@ _ROUND_LOT: Final = 2  # LotType(1093)
 _UNKNOWN_SYMBOL: Final = 0  # MDReqRejReason(281)
 
 
-def _security_list(event: Event, at: _Occasion) -> Message:
+def _security_list(listed: InstrumentsListed, at: _Occasion) -> Message:
     """A long list comes in several messages."""
-    listed = InstrumentsListed(*event)
     body = f"320={listed.request_id}\x01322={at.event_seq}\x01"
     if not listed.rows:
         return SECURITY_LIST, f"{body}560={_NO_INSTRUMENT}\x01"
@@ -657,8 +655,7 @@ def _security_list(event: Event, at: _Occasion) -> Message:
     return SECURITY_LIST, body
 
 
-def _security_status(event: Event, at: _Occasion) -> Message:
-    status = InstrumentStatusReported(*event)
+def _security_status(status: InstrumentStatusReported, at: _Occasion) -> Message:
     body = f"324={status.request_id}\x0155={status.symbol}\x01"
     if status.is_known:
         code = _SECURITY_TRADING_STATUS[TradingState(status.trading_state)]
@@ -676,23 +673,34 @@ def _security_status(event: Event, at: _Occasion) -> Message:
     return SECURITY_STATUS, f"{body}58={text}\x01" if at.dialect.security_status_text else body
 
 
-def _trading_session_status(event: Event, at: _Occasion) -> Message:
-    status = MarketStatusReported(*event)
-    code, text = session_status(event[MarketStatusReported._fields.index("closed") :])
+def instrument_counts(status: MarketStatusReported) -> tuple[int, ...]:
+    """The number of instruments in each TradingState, in the order of the states."""
+    return (
+        status.closed,
+        status.halted,
+        status.trading,
+        status.pre_open,
+        status.opening_auction,
+        status.closing_auction,
+        status.auction_call,
+        status.emergency_closed,
+    )
+
+
+def _trading_session_status(status: MarketStatusReported, at: _Occasion) -> Message:
+    code, text = session_status(instrument_counts(status))
     body = f"335={status.request_id}\x01336={TRADING_SESSION}\x01340={code}\x0158={text}\x01"
     return TRADING_SESSION_STATUS, body
 
 
-def _emergency(event: Event, at: _Occasion) -> Message:
-    closed = EmergencyClosed(*event)
+def _emergency(closed: EmergencyClosed, at: _Occasion) -> Message:
     what = f"Symbol(55) {closed.symbol}" if closed.symbol else "Every symbol"
     line = "Open orders are canceled and new orders are rejected until the exchange reopens it"
     return news(f"{what} is closed in an emergency", line)
 
 
-def _book(event: Event, at: _Occasion) -> Message:
+def _book(book: BookReported, at: _Occasion) -> Message:
     """The requested entries, or a rejection."""
-    book = BookReported(*event)
     asked = at.notes.take(f"W{book.request_id}:{book.symbol}")
     if not book.is_known:
         text = f"Symbol(55) {book.symbol} is not listed here"
@@ -724,47 +732,106 @@ def market_data_reject(request_id: str, reason: int, text: str) -> Message:
     return MARKET_DATA_REQUEST_REJECT, f"262={request_id}\x01281={reason}\x0158={text}\x01"
 
 
-ORDER_REPORTS: Final[dict[int, Callable[[Event, int, str, Dialect], str]]] = {
-    EventKind.ORDER_ACCEPTED: _accepted,
-    EventKind.ORDER_EXECUTED: _executed,
-    EventKind.ORDER_EXECUTED_AWAY: _executed_away,
-    EventKind.CANCEL_PENDING: _cancel_pending,
-    EventKind.ORDER_CANCELED: _canceled,
-    EventKind.EXECUTION_BUSTED: _busted,
-    EventKind.ORDER_REPLACED: _replaced,
-    EventKind.ORDER_REDUCED: _reduced,
-    EventKind.ORDER_MODIFIED: _reduced,
-    EventKind.ORDER_TRIGGERED: _triggered,
-    EventKind.ORDER_ACTIVATED: _activated,
-    EventKind.ORDER_RESTATED: _restated,
-    EventKind.ORDER_ADJUSTED: _adjusted,
-    EventKind.ORDER_DELAYED: _delayed,
-    EventKind.ORDER_RELEASED: _released,
-    EventKind.ORDER_REJECTED: _rejected,
+def _status_of_copy(rejected: OrderRejected, at: _Occasion) -> Message:
+    """A PossResend copy of a known order gets its status (FIX, order state changes, F.1.b)."""
+    order = OrderStatusReported(
+        int(EventKind.ORDER_STATUS_REPORTED),
+        rejected.owner,
+        rejected.cl_ord_id,
+        rejected.order_id,
+        rejected.account,
+        rejected.symbol,
+        rejected.side,
+        rejected.order_type,
+        rejected.time_in_force,
+        rejected.quantity,
+        rejected.price,
+        rejected.cum_qty,
+        rejected.leaves_qty,
+        rejected.cum_value,
+        rejected.ord_status,
+        rejected.order_reference_number,
+        link=rejected.link,
+    )
+    more = ""
+    if rejected.link:
+        more = terms_text(rejected.terms, at.dialect) + _not_working(order, at.dialect)
+    return EXECUTION_REPORT, _status(order, at, more)
+
+
+_Record = TypeVar("_Record", bound=wire.EventRecord)
+_OrderReport: TypeAlias = Callable[[Event, int, str, Dialect], str]
+_OtherReport: TypeAlias = Callable[[Event, _Occasion], Message]
+
+
+def _of_order(
+    event_class: Callable[..., _Record], report: Callable[[_Record, int, str, Dialect], str]
+) -> _OrderReport:
+    """A report that takes the plain event. The type checker compares the class with `report`."""
+    return lambda event, exec_id, time, dialect: report(
+        wire.read(event_class, event), exec_id, time, dialect
+    )
+
+
+def _of(
+    event_class: Callable[..., _Record], report: Callable[[_Record, _Occasion], Message]
+) -> _OtherReport:
+    """The same for the other events."""
+    return lambda event, at: report(wire.read(event_class, event), at)
+
+
+def _news_of(
+    event_class: Callable[..., _Record], report: Callable[[_Record], Message]
+) -> _OtherReport:
+    """The same for a News(B), which depends on the event alone."""
+    return lambda event, at: report(wire.read(event_class, event))
+
+
+ORDER_REPORTS: Final[dict[int, _OrderReport]] = {
+    EventKind.ORDER_ACCEPTED: _of_order(OrderAccepted, _accepted),
+    EventKind.ORDER_EXECUTED: _of_order(OrderExecuted, _executed),
+    EventKind.ORDER_EXECUTED_AWAY: _of_order(OrderExecutedAway, _executed_away),
+    EventKind.CANCEL_PENDING: _of_order(CancelPending, _cancel_pending),
+    EventKind.ORDER_CANCELED: _of_order(OrderCanceled, _canceled),
+    EventKind.EXECUTION_BUSTED: _of_order(ExecutionBusted, _busted),
+    EventKind.ORDER_REPLACED: _of_order(OrderReplaced, _replaced),
+    EventKind.ORDER_REDUCED: _of_order(OrderReduced, _reduced),
+    EventKind.ORDER_MODIFIED: _of_order(OrderModified, _modified),
+    EventKind.ORDER_TRIGGERED: _of_order(OrderTriggered, _triggered),
+    EventKind.ORDER_ACTIVATED: _of_order(OrderActivated, _activated),
+    EventKind.ORDER_RESTATED: _of_order(OrderRestated, _restated),
+    EventKind.ORDER_ADJUSTED: _of_order(OrderAdjusted, _adjusted),
+    EventKind.ORDER_DELAYED: _of_order(OrderDelayed, _delayed),
+    EventKind.ORDER_RELEASED: _of_order(OrderReleased, _released),
+    EventKind.ORDER_REJECTED: _of_order(OrderRejected, _rejected),
 }
 """The events in the life of an order: each gives the body of an ExecutionReport(8)."""
 
-_OTHERS: Final[dict[int, Callable[[Event, _Occasion], Message]]] = {
-    EventKind.ORDER_STATUS_REPORTED: _status_reported,
-    EventKind.ORDER_LISTED: _listed,
-    EventKind.LIST_REPORTED: _list_status,
-    EventKind.CANCEL_REJECTED: _cancel_rejected,
-    EventKind.ORDERS_CANCELED: _mass_canceled,
-    EventKind.INSTRUMENTS_LISTED: _security_list,
-    EventKind.INSTRUMENT_STATUS_REPORTED: _security_status,
-    EventKind.MARKET_STATUS_REPORTED: _trading_session_status,
-    EventKind.BOOK_REPORTED: _book,
-    EventKind.EMERGENCY_CLOSED: _emergency,
-    EventKind.POSITION_LISTED: lambda event, at: positions(event, at.event_seq, at.transact_time),
-    EventKind.ACCOUNT_REPORTED: lambda event, at: collateral(event, at.event_seq),
-    EventKind.BOOKING_REPORTED: lambda event, at: booking_news(event),
-    EventKind.STATUS_SET: lambda event, at: status_news(event),
-    EventKind.ACCOUNT_CALLED: lambda event, at: call_news(event),
-    EventKind.CALL_ENDED: lambda event, at: call_ended_news(event),
-    EventKind.LIQUIDATION_ORDERED: lambda event, at: liquidation_news(event),
-    EventKind.LIMIT_NEARED: lambda event, at: limit_news(event),
-    EventKind.ALLOCATION_ANSWERED: lambda event, at: allocation_ack(
-        event, at.transact_time, at.dialect
+_OTHERS: Final[dict[int, _OtherReport]] = {
+    EventKind.ORDER_STATUS_REPORTED: _of(OrderStatusReported, _status_reported),
+    EventKind.ORDER_LISTED: _of(OrderListed, _listed),
+    EventKind.LIST_REPORTED: _of(ListReported, _list_status),
+    EventKind.CANCEL_REJECTED: _of(CancelRejected, _cancel_rejected),
+    EventKind.ORDERS_CANCELED: _of(OrdersCanceled, _mass_canceled),
+    EventKind.INSTRUMENTS_LISTED: _of(InstrumentsListed, _security_list),
+    EventKind.INSTRUMENT_STATUS_REPORTED: _of(InstrumentStatusReported, _security_status),
+    EventKind.MARKET_STATUS_REPORTED: _of(MarketStatusReported, _trading_session_status),
+    EventKind.BOOK_REPORTED: _of(BookReported, _book),
+    EventKind.EMERGENCY_CLOSED: _of(EmergencyClosed, _emergency),
+    EventKind.POSITION_LISTED: _of(
+        PositionListed, lambda listed, at: positions(listed, at.event_seq, at.transact_time)
+    ),
+    EventKind.ACCOUNT_REPORTED: _of(
+        AccountReported, lambda account, at: collateral(account, at.event_seq)
+    ),
+    EventKind.BOOKING_REPORTED: _news_of(BookingReported, booking_news),
+    EventKind.STATUS_SET: _news_of(StatusSet, status_news),
+    EventKind.ACCOUNT_CALLED: _news_of(AccountCalled, call_news),
+    EventKind.CALL_ENDED: _news_of(CallEnded, call_ended_news),
+    EventKind.LIQUIDATION_ORDERED: _news_of(LiquidationOrdered, liquidation_news),
+    EventKind.LIMIT_NEARED: _news_of(LimitNeared, limit_news),
+    EventKind.ALLOCATION_ANSWERED: _of(
+        AllocationAnswered, lambda answer, at: allocation_ack(answer, at.transact_time, at.dialect)
     ),
 }
 REPORTED_KINDS: Final = frozenset((*ORDER_REPORTS, *_OTHERS))
@@ -777,16 +844,10 @@ def application_message(
 ) -> Message:
     """The message of an event of REPORTED_KINDS with the number `event_seq`, which happened at
     `transact_time`."""
-    rejected = OrderRejected(*event) if event[0] == _REJECTED and notes.copies else None
-    if rejected is not None and rejected.cl_ord_id in notes.copies and rejected.order_id:
-        # A PossResend copy of a known order gets its status (FIX, order state changes, F.1.b).
-        at = _Occasion(event_seq, transact_time, dialect, notes)
-        status = (int(EventKind.ORDER_STATUS_REPORTED), *event[1:_ORDER_FIELDS])
-        more = ""
-        if rejected.link:
-            status += (rejected.terms, rejected.link)
-            more = terms_text(rejected.terms, dialect) + _not_working(status, dialect)
-        return EXECUTION_REPORT, _status(status, at, more)
+    if event[0] == _REJECTED and notes.copies:
+        rejected = wire.read(OrderRejected, event)
+        if rejected.cl_ord_id in notes.copies and rejected.order_id:
+            return _status_of_copy(rejected, _Occasion(event_seq, transact_time, dialect, notes))
     report = ORDER_REPORTS.get(event[0])
     if report is not None:
         return EXECUTION_REPORT, report(event, event_seq, transact_time, dialect)

@@ -53,25 +53,28 @@ from replicated_exchange.gateway.fix.application.terms import (
 )
 from replicated_exchange.gateway.fix.application.texts import NOT_REPRESENTABLE
 from replicated_exchange.matching.types import OrderType, TimeInForce
+from replicated_exchange.oms import wire
 from replicated_exchange.oms.attribution import FIX_MEMO, FIX_TAGS, LONGEST_FIX_MEMO, RESENT_MEMO
 from replicated_exchange.oms.commands import (
     SAME_TIME_IN_FORCE,
     CancelList,
-    CancelOrder,
-    CancelOrders,
     Command,
     CommandKind,
-    EnterLinkedOrders,
+    FullCancelOrder,
+    FullCancelOrders,
+    FullEnterLinkedOrders,
+    FullEnterOrder,
+    FullQueryAccount,
+    FullQueryOrders,
+    FullQueryPositions,
+    FullReplaceOrder,
     Leg,
-    QueryAccount,
     QueryBook,
     QueryInstruments,
     QueryInstrumentStatus,
     QueryList,
     QueryMarketStatus,
     QueryOrder,
-    QueryOrders,
-    QueryPositions,
 )
 from replicated_exchange.oms.identifiers import DEFAULT_CURRENCY
 from replicated_exchange.oms.queries.trading_session import unknown_session
@@ -207,8 +210,17 @@ _OF_AN_EARLIER_DAY: Final = (
 )
 _LONG_PARTIES: Final = Refusal(OTHER_REASON, "The parties are too long: send fewer or shorter ones")
 
-Asked: TypeAlias = tuple[tuple[int, int, int, int, int], Terms | None]
-"""(side, order type, time in force, quantity, price (0 for none)) and terms of D and G."""
+
+class _Asked(NamedTuple):
+    """The order of a D or G, or one order of an E."""
+
+    side: int
+    order_type: int
+    time_in_force: int
+    quantity: int
+    price: int
+    """0: the order has none."""
+    terms: Terms | None
 
 
 def enter(message: FixMessage, seq: int, now: str, sender: Sender) -> Outcome:
@@ -217,22 +229,32 @@ def enter(message: FixMessage, seq: int, now: str, sender: Sender) -> Outcome:
     asked = _asked(message, now, sender, _DAY)
     if isinstance(asked, Refusal):
         return order_rejected(message, seq, now, sender, asked)
-    order, terms = asked
-    account = get(1) or sender.account
-    # An oms.commands.EnterOrder; a plain tuple is faster to build.
-    command = (_ENTER, sender.session, seq, account, get(11) or "", get(55) or "", *order)
-    if message.has_any(_IN_THE_MEMO) and (memo := _memo_of_order(message, message)):
-        if _is_of_an_earlier_day(message, sender):
-            sender.notes.add(f"D{get(11)}", _OF_AN_EARLIER_DAY)
-            return query(message, seq, now, sender)
-        if len(memo) > LONGEST_FIX_MEMO:
-            text = (
-                f"The capacity and the parties take {len(memo):,} bytes, and at most "
-                f"{LONGEST_FIX_MEMO:,} are allowed: send fewer or shorter parties"
-            )
-            return order_rejected(message, seq, now, sender, Refusal(OTHER_REASON, text))
-        return ((*command, None if terms is None else tuple(terms), memo),)
-    return (command,) if terms is None else ((*command, tuple(terms)),)
+    memo = _memo_of_order(message, message) if message.has_any(_IN_THE_MEMO) else b""
+    if memo and _is_of_an_earlier_day(message, sender):  # every copy has a memo
+        sender.notes.add(f"D{get(11)}", _OF_AN_EARLIER_DAY)
+        return query(message, seq, now, sender)
+    if len(memo) > LONGEST_FIX_MEMO:
+        text = (
+            f"The capacity and the parties take {len(memo):,} bytes, and at most "
+            f"{LONGEST_FIX_MEMO:,} are allowed: send fewer or shorter parties"
+        )
+        return order_rejected(message, seq, now, sender, Refusal(OTHER_REASON, text))
+    command = FullEnterOrder(
+        _ENTER,
+        sender.session,
+        seq,
+        account=get(1) or sender.account,
+        cl_ord_id=get(11) or "",
+        symbol=get(55) or "",
+        side=asked.side,
+        order_type=asked.order_type,
+        time_in_force=asked.time_in_force,
+        quantity=asked.quantity,
+        price=asked.price,
+        terms=None if asked.terms is None else tuple(asked.terms),
+        memo=memo,
+    )
+    return (wire.trimmed(command),)
 
 
 def enter_list(message: FixMessage, seq: int, now: str, sender: Sender) -> Outcome:
@@ -253,16 +275,36 @@ def enter_list(message: FixMessage, seq: int, now: str, sender: Sender) -> Outco
             asked = _LONG_PARTIES
         if isinstance(asked, Refusal):
             return business_reject(message, seq, OTHER, f"ClOrdID(11) {name}: {asked.text}")
-        order, terms = asked
-        names = name, entry.get(1) or sender.account, entry.get(55) or ""
-        legs.append(Leg(*names, *order, tuple(terms or ()), memo))
+        leg = Leg(
+            cl_ord_id=name,
+            account=entry.get(1) or sender.account,
+            symbol=entry.get(55) or "",
+            side=asked.side,
+            order_type=asked.order_type,
+            time_in_force=asked.time_in_force,
+            quantity=asked.quantity,
+            price=asked.price,
+            terms=tuple(asked.terms or ()),
+            memo=memo,
+        )
+        legs.append(leg)
     if _is_of_an_earlier_day(message, sender):
         sender.notes.add(f"E{message.get(66)}", _OF_AN_EARLIER_DAY)
         return query_list(message, seq, now, sender)
-    head = int(CommandKind.ENTER_LINKED_ORDERS), sender.session, seq, message.get(66) or ""
     if message.get(_POSS_RESEND) == "Y":
         sender.notes.copies.update(dict.fromkeys((leg.cl_ord_id for leg in legs), seq))
-    return ((*EnterLinkedOrders(*head, *arranged(message, legs), 0), True),)
+    order_class, arranged_legs = arranged(message, legs)
+    command = FullEnterLinkedOrders(
+        int(CommandKind.ENTER_LINKED_ORDERS),
+        sender.session,
+        seq,
+        list_id=message.get(66) or "",
+        order_class=order_class,
+        legs=arranged_legs,
+        is_late=0,
+        is_reported=True,
+    )
+    return (wire.trimmed(command),)
 
 
 def query_list(message: FixMessage, seq: int, now: str, sender: Sender) -> Outcome:
@@ -290,7 +332,7 @@ def _memo_of_order(order: FixMessage, message: FixMessage) -> bytes:
     return marked if len(marked) <= LONGEST_FIX_MEMO else memo
 
 
-def _asked(message: FixMessage, now: str, sender: Sender, default_time: int) -> Asked | Refusal:
+def _asked(message: FixMessage, now: str, sender: Sender, default_time: int) -> _Asked | Refusal:
     """Parse the order in a D or G, or return why no command can carry it. `default_time` is the
     time in force of a message without TimeInForce(59)."""
     get = message.get
@@ -343,7 +385,7 @@ def _asked(message: FixMessage, now: str, sender: Sender, default_time: int) -> 
         price = 0
     elif (price := parse_fix_price(price_text)) is None:
         return Refusal(OTHER_REASON, f"Price(44) {price_text[:40]} is not {A_PRICE}")
-    return (side, order_type, time_in_force, quantity, price), terms
+    return _Asked(side, order_type, time_in_force, quantity, price, terms)
 
 
 def _is_of_an_earlier_day(message: FixMessage, sender: Sender) -> bool:
@@ -429,28 +471,37 @@ def replace(message: FixMessage, seq: int, now: str, sender: Sender) -> Outcome:
     if isinstance(asked, Refusal):
         sender.notes.add(f"9{cl_ord_id}", asked.text)
         asked = _not_representable(message, sender)
-    order, terms = asked
+    terms = asked.terms
     if terms and terms.in_midpoint_book and not message.has_any(TERM_TAGS):
         terms = SAME_AT_MIDPOINT
-    names = cl_ord_id, get(41) or "", get(55) or ""
-    command = (_REPLACE, sender.session, seq, *names, *order)  # an oms.commands.ReplaceOrder
-    order_id = _given_order_id(message)
-    if named := _named_account(message):
-        return ((*command, None if terms is None else tuple(terms), order_id, memo, *named),)
-    if memo:
-        return ((*command, None if terms is None else tuple(terms), order_id, memo),)
-    if order_id:
-        return ((*command, None if terms is None else tuple(terms), order_id),)
-    return (command,) if terms is None else ((*command, tuple(terms)),)
+    command = FullReplaceOrder(
+        _REPLACE,
+        sender.session,
+        seq,
+        cl_ord_id=cl_ord_id,
+        orig_cl_ord_id=get(41) or "",
+        symbol=get(55) or "",
+        side=asked.side,
+        order_type=asked.order_type,
+        time_in_force=asked.time_in_force,
+        quantity=asked.quantity,
+        price=asked.price,
+        terms=None if terms is None else tuple(terms),
+        order_id=_given_order_id(message),
+        memo=memo,
+        account=_named_account(message),
+    )
+    return (wire.trimmed(command),)
 
 
-def _not_representable(message: FixMessage, sender: Sender) -> Asked:
+def _not_representable(message: FixMessage, sender: Sender) -> _Asked:
     """A replace that the state machine will reject; its other fields follow the message."""
-    get, none = message.get, NOT_REPRESENTABLE
+    get = message.get
     types = {**sender.dialect.order_types, **sender.dialect.types_at_the_close}
     order_type = types.get(get(40) or "", 0)
     time_in_force = sender.dialect.times_in_force.get(get(59) or "", SAME_TIME_IN_FORCE)
-    return (_SIDES.get(get(54) or "", 0), order_type, time_in_force, none, none), None
+    side = _SIDES.get(get(54) or "", 0)
+    return _Asked(side, order_type, time_in_force, NOT_REPRESENTABLE, NOT_REPRESENTABLE, None)
 
 
 def cancel(message: FixMessage, seq: int, now: str, sender: Sender) -> Outcome:
@@ -461,22 +512,28 @@ def cancel(message: FixMessage, seq: int, now: str, sender: Sender) -> Outcome:
     side = _SIDES.get(get(54) or "", 0)
     if side == 0:
         sender.notes.add(f"9{get(11)}", not_supported(54, get(54), _USE_A_SIDE).text)
-    command = CancelOrder(
-        _CANCEL, sender.session, seq, get(11) or "", get(41) or "", get(55) or "", side
-    )
-    order_id = _given_order_id(message)
     memo = attribution_memo(message) if message.has_any(_PARTY_ROLE) else b""
     if len(memo) > LONGEST_FIX_MEMO:  # a cancel must not fail for its parties
         memo = b""
-    if (named := _named_account(message)) or memo:
-        return ((*command, order_id, memo, *named),)
-    return ((*command, order_id),) if order_id else (command,)
+    command = FullCancelOrder(
+        _CANCEL,
+        sender.session,
+        seq,
+        cl_ord_id=get(11) or "",
+        orig_cl_ord_id=get(41) or "",
+        symbol=get(55) or "",
+        side=side,
+        order_id=_given_order_id(message),
+        memo=memo,
+        account=_named_account(message),
+    )
+    return (wire.trimmed(command),)
 
 
-def _named_account(message: FixMessage) -> tuple[str, ...]:
+def _named_account(message: FixMessage) -> str:
     """Account(1) as the optional last field of a command, which the exchange judges. No account has
     a name that is long enough to be cut."""
-    return (account[:MAX_NAME_LENGTH],) if (account := message.get(1)) else ()
+    return (message.get(1) or "")[:MAX_NAME_LENGTH]
 
 
 def _given_order_id(message: FixMessage) -> str:
@@ -521,8 +578,11 @@ def cancel_orders(message: FixMessage, seq: int, now: str, sender: Sender) -> Ou
         code = _TYPE_NOT_SUPPORTED if scope not in (_OF_SYMBOL, _ALL) else _OTHER_REASON
         body = f"{head}531=0\x01532={code}\x0158={choice}\x0160={now}\x01"
         return Answer(ORDER_MASS_CANCEL_REPORT, body)
-    command = CancelOrders(int(CommandKind.CANCEL_ORDERS), sender.session, seq, cl_ord_id, *choice)
-    return (command + _named_account(message),)
+    symbol, side = choice
+    kind = int(CommandKind.CANCEL_ORDERS)
+    account = _named_account(message)
+    command = FullCancelOrders(kind, sender.session, seq, cl_ord_id, symbol, side, account)
+    return (wire.trimmed(command),)
 
 
 def query_orders(message: FixMessage, seq: int, now: str, sender: Sender) -> Outcome:
@@ -530,9 +590,18 @@ def query_orders(message: FixMessage, seq: int, now: str, sender: Sender) -> Out
     choice = _choice(message, 585)
     if isinstance(choice, str):
         return business_reject(message, seq, OTHER, choice)
-    kind = int(CommandKind.QUERY_ORDERS)
-    command = QueryOrders(kind, sender.session, seq, message.get(584) or "", *choice, 0)
-    return (command + _named_account(message),)
+    symbol, side = choice
+    command = FullQueryOrders(
+        int(CommandKind.QUERY_ORDERS),
+        sender.session,
+        seq,
+        request_id=message.get(584) or "",
+        symbol=symbol,
+        side=side,
+        after_order_id=0,
+        account=_named_account(message),
+    )
+    return (wire.trimmed(command),)
 
 
 def _choice(message: FixMessage, tag: int) -> tuple[str, int] | str:
@@ -626,9 +695,15 @@ def query_positions(message: FixMessage, seq: int, now: str, sender: Sender) -> 
     if text:
         names = f"{sender.exec_id_prefix}{seq}", get(710) or "", get(1) or "", get(581) or ""
         return Answer(POSITIONS_ACK, positions_refused(*names, NOT_SUPPORTED, text))
-    kind = int(CommandKind.QUERY_POSITIONS)
-    command = QueryPositions(kind, sender.session, seq, get(710) or "", get(55) or "")
-    return (command + _further_account(message, sender),)
+    command = FullQueryPositions(
+        int(CommandKind.QUERY_POSITIONS),
+        sender.session,
+        seq,
+        request_id=get(710) or "",
+        symbol=get(55) or "",
+        account=_further_account(message, sender),
+    )
+    return (wire.trimmed(command),)
 
 
 def query_collateral(message: FixMessage, seq: int, now: str, sender: Sender) -> Outcome:
@@ -637,12 +712,13 @@ def query_collateral(message: FixMessage, seq: int, now: str, sender: Sender) ->
     inquiry_id, text = get(909) or "", _subscription(message)
     if text:
         return Answer(COLLATERAL_ACK, collateral_refused(inquiry_id, text))
-    command = QueryAccount(int(CommandKind.QUERY_ACCOUNT), sender.session, seq, inquiry_id)
-    return (command + _further_account(message, sender),)
+    kind = int(CommandKind.QUERY_ACCOUNT)
+    account = _further_account(message, sender)
+    return (wire.trimmed(FullQueryAccount(kind, sender.session, seq, inquiry_id, account)),)
 
 
-def _further_account(message: FixMessage, sender: Sender) -> tuple[str, ...]:
-    return () if message.get(1) == sender.account else _named_account(message)
+def _further_account(message: FixMessage, sender: Sender) -> str:
+    return "" if message.get(1) == sender.account else _named_account(message)
 
 
 def allocate(message: FixMessage, seq: int, now: str, sender: Sender) -> Outcome:

@@ -37,16 +37,19 @@ from replicated_exchange.gateway.fix.session_layer.session import (
     SessionState,
 )
 from replicated_exchange.gateway.session_facts import FaultFacts
+from replicated_exchange.oms import wire
 from replicated_exchange.oms.commands import (
-    CancelOrder,
     Command,
     CommandKind,
-    EnterLinkedOrders,
+    FullCancelOrder,
+    FullEnterFilledOrder,
+    FullEnterLinkedOrders,
+    FullEnterOrder,
+    FullReplaceOrder,
     Leg,
     ProvokeOrder,
-    ReplaceOrder,
 )
-from replicated_exchange.oms.events import Event, EventKind, OrderProvoked
+from replicated_exchange.oms.events import Event, EventKind, FaultOrdered, OrderProvoked
 from replicated_exchange.oms.faults import REQUESTS, USUAL_CODE, Fault, FaultName
 from replicated_exchange.protocols.fix import (
     NS_PER_SECOND,
@@ -61,7 +64,6 @@ DELAYED_MAX: Final = 100
 _NS_PER_MS: Final = 1_000_000
 _ORDER, _LIST, _LIST_CANCEL = "D", "E", "K"
 _SUBJECTS: Final = {msg_type: subject for subject, types in REQUESTS.items() for msg_type in types}
-_LEGS: Final = EnterLinkedOrders._fields.index("legs")
 _OF_REPORTS: Final = (FaultName.GAP, FaultName.GARBLE, FaultName.DUPLICATE)
 _REJECTED: Final = "Rejected on request of the test exchange's operator"
 _LOGGED_OUT: Final = "Logged out on request of the test exchange's operator"
@@ -118,11 +120,11 @@ class FaultInjector:
         if event[0] == EventKind.FAULT_ORDERED and self.takes_faults and not is_past:
             faults = self.active[name] = self._faults.setdefault(name, SessionFaults(name))
             self._gateway.withdraw_templates()
-            entry = faults.add(seq, Fault(*event[2:]))
+            entry = faults.add(seq, _fault_of(wire.read(FaultOrdered, event)))
             if entry.state is State.PENDING:
                 self._start(session, faults, entry)
         elif event[0] == EventKind.ORDER_PROVOKED and name in self.active:
-            self.active[name].note_answer(OrderProvoked(*event))
+            self.active[name].note_answer(wire.read(OrderProvoked, event))
         else:
             self._backend.on_event(session, seq, event, times, is_past)
 
@@ -139,9 +141,15 @@ class FaultInjector:
             if queue.pending >= self._gateway.settings.max_pending:
                 faults.end(entry, State.REFUSED, "the gateway's queue is full: try again")
                 return
-            head = int(CommandKind.PROVOKE_ORDER), fix.peer, entry.number
-            order = fault.subject, fault.amount, fault.name == FaultName.CANCEL
-            queue.submit(ProvokeOrder(*head, *order))
+            command = ProvokeOrder(
+                int(CommandKind.PROVOKE_ORDER),
+                fix.peer,
+                fault_number=entry.number,
+                cl_ord_id=fault.subject,
+                quantity=fault.amount,
+                is_cancel=fault.name == FaultName.CANCEL,
+            )
+            queue.submit(command)
             entry.state = State.SUBMITTED
         elif _is_immediate(fault) and fix.state is not SessionState.ACTIVE:
             faults.end(entry, State.REFUSED, f"{fix.peer} is not logged on")
@@ -261,16 +269,22 @@ class FaultInjector:
             return outcome
         if entry := faults.first(FaultName.REJECT, subject=subject):
             faults.count(entry, f"message {seq} is rejected")
-            return _rejection(session, faults, entry.fault, message, outcome[0], sending_time)
+            return _rejection(session, faults, entry.fault, message, seq, outcome[0], sending_time)
         if message.msg_type == _ORDER and (entry := faults.first(FaultName.FILL)):
             entry.state = State.SUBMITTED
-            _, name, *fields = outcome[0]
-            kind = int(CommandKind.ENTER_FILLED_ORDER)
-            return ((kind, name, entry.number, entry.fault.amount, *fields),)
+            return (_filled_at_once(wire.read(FullEnterOrder, outcome[0]), entry),)
         if message.msg_type == _LIST and (entry := faults.first(FaultName.FILL)):
-            entry.state, first = State.SUBMITTED, Leg(*outcome[0][_LEGS][0]).cl_ord_id
-            head = int(CommandKind.PROVOKE_ORDER), session.settings.comp_id, entry.number
-            return (*outcome, ProvokeOrder(*head, first, entry.fault.amount, False))
+            entry.state = State.SUBMITTED
+            first_leg = Leg(*wire.read(FullEnterLinkedOrders, outcome[0]).legs[0])
+            fill = ProvokeOrder(
+                int(CommandKind.PROVOKE_ORDER),
+                session.settings.comp_id,
+                fault_number=entry.number,
+                cl_ord_id=first_leg.cl_ord_id,
+                quantity=entry.fault.amount,
+                is_cancel=False,
+            )
+            return (*outcome, fill)
         return outcome
 
     def leave(self, session: ClientSession, now_ns: int) -> None:
@@ -340,6 +354,34 @@ class FaultInjector:
         self._gateway.flush(session, now_ns)
 
 
+def _fault_of(ordered: FaultOrdered) -> Fault:
+    return Fault(
+        ordered.name, ordered.variant, ordered.times, ordered.amount, ordered.subject, ordered.text
+    )
+
+
+def _filled_at_once(order: FullEnterOrder, fill: Entry) -> Command:
+    """The command that enters an order and gives it the fill that an operator has ordered."""
+    command = FullEnterFilledOrder(
+        int(CommandKind.ENTER_FILLED_ORDER),
+        order.session,
+        fault_number=fill.number,
+        fill_quantity=fill.fault.amount,
+        msg_seq_num=order.msg_seq_num,
+        account=order.account,
+        cl_ord_id=order.cl_ord_id,
+        symbol=order.symbol,
+        side=order.side,
+        order_type=order.order_type,
+        time_in_force=order.time_in_force,
+        quantity=order.quantity,
+        price=order.price,
+        terms=order.terms,
+        memo=order.memo,
+    )
+    return wire.trimmed(command)
+
+
 def _is_immediate(fault: Fault) -> bool:
     """Whether a fault of the session layer takes effect without a request or a report."""
     match fault.name:
@@ -357,12 +399,14 @@ def _rejection(
     faults: SessionFaults,
     fault: Fault,
     message: FixMessage,
+    seq: int,
     command: Command,
     sending_time: str,
 ) -> Outcome:
     """Reject the request that `command` stands for. A code that the session's version lacks becomes
     that version's code for other reasons."""
-    seq, text, dictionary = command[2], fault.text or _REJECTED, session.dialect.dictionary
+    text = fault.text or _REJECTED
+    dictionary = session.dialect.dictionary
     code = OTHER_REASON if fault.amount == USUAL_CODE else fault.amount
     is_of_a_list = message.msg_type in (_LIST, _LIST_CANCEL)  # like any list that it cannot read
     if fault.variant == "business" or (is_of_a_list and not fault.variant):
@@ -379,10 +423,14 @@ def _rejection(
         )
     if message.msg_type == _ORDER:
         return order_rejected(message, seq, sending_time, session.sender, Refusal(code, text))
-    faults.rejections[command[3]] = fault._replace(amount=code, text=text)
+    # Only the state machine knows the status that an OrderCancelReject(9) must report.
+    request: FullCancelOrder | FullReplaceOrder
     if command[0] == CommandKind.CANCEL_ORDER:
-        return ((*command[: len(CancelOrder._fields)], _NO_ORDER_ID),)
-    return ((*command[: len(ReplaceOrder._fields)], None, _NO_ORDER_ID),)
+        request = wire.read(FullCancelOrder, command)
+    else:
+        request = wire.read(FullReplaceOrder, command)._replace(terms=None)
+    faults.rejections[request.cl_ord_id] = fault._replace(amount=code, text=text)
+    return (wire.trimmed(request._replace(order_id=_NO_ORDER_ID, memo=b"", account="")),)
 
 
 def _with_chosen_reason(session: ClientSession, faults: SessionFaults, body: str) -> str:

@@ -16,6 +16,7 @@ from replicated_exchange.cluster.server.tasks import Tasks
 from replicated_exchange.gateway.fix.partitions.links import Link
 from replicated_exchange.gateway.fix.partitions.session import Leg, PartitionedSession
 from replicated_exchange.gateway.fix.partitions.used_ids import ids_of
+from replicated_exchange.oms import wire
 from replicated_exchange.oms.events import CancelRejected, Event, EventKind, RejectReason
 from replicated_exchange.oms.queries import catalog
 from replicated_exchange.oms.queries.used_ids import UNUSED, USED
@@ -51,7 +52,7 @@ def without_side(message: FixMessage) -> FixMessage:
 
 def with_true_reason(session: PartitionedSession, leg: Leg, event: Event) -> Event:
     """A CancelRejected. Only the ID of a request `without_side` is missing in its own leg."""
-    refused = CancelRejected(*event)
+    refused = wire.read(CancelRejected, event)
     names = [refused.cl_ord_id]
     if leg.ids.may_have(names) or not any(each.ids.may_have(names) for each in session.legs):
         return event

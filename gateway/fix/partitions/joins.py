@@ -13,10 +13,11 @@ from typing import Final
 
 from replicated_exchange.gateway.fix.application.accounts import collateral, positions
 from replicated_exchange.gateway.fix.application.failed_reports import report_or_news
-from replicated_exchange.gateway.fix.application.open_requests import next_page, page_query
+from replicated_exchange.gateway.fix.application.open_requests import next_page
 from replicated_exchange.gateway.fix.application.reports import (
     ORDER_MASS_CANCEL_REPORT,
     application_message,
+    instrument_counts,
     mass_cancel_head,
 )
 from replicated_exchange.gateway.fix.application.requests import (
@@ -26,7 +27,20 @@ from replicated_exchange.gateway.fix.application.requests import (
 )
 from replicated_exchange.gateway.fix.application.texts import Facts, Message, reject_text
 from replicated_exchange.gateway.fix.client_session import ClientSession, TimedEvent
-from replicated_exchange.oms.commands import CancelOrders, Command, QueryBook, QueryOrders
+from replicated_exchange.oms import wire
+from replicated_exchange.oms.commands import (
+    CancelList,
+    Command,
+    FullCancelOrders,
+    FullQueryOrders,
+    QueryAccount,
+    QueryBook,
+    QueryInstruments,
+    QueryList,
+    QueryMarketStatus,
+    QueryOrders,
+    QueryPositions,
+)
 from replicated_exchange.oms.events import (
     AccountReported,
     Event,
@@ -39,32 +53,43 @@ from replicated_exchange.oms.events import (
     PositionListed,
 )
 from replicated_exchange.oms.events.linked_orders import ListOccasion, ListReported
+from replicated_exchange.oms.events.table import decode
 from replicated_exchange.oms.queries.partition_sums import account_report
 from replicated_exchange.oms.state.work import ORDERS_PER_PAGE
 from replicated_exchange.protocols.fix import FixMessage
 
-_ID_OF_COMMAND: Final = QueryOrders._fields.index("request_id")
-"""All joined commands have their ID in this place."""
-_ID_OF_ANSWER: Final[dict[int, int]] = {
-    EventKind.ORDER_LISTED: OrderListed._fields.index("request_id"),
-    EventKind.INSTRUMENTS_LISTED: InstrumentsListed._fields.index("request_id"),
-    EventKind.POSITION_LISTED: PositionListed._fields.index("request_id"),
-    EventKind.ACCOUNT_REPORTED: AccountReported._fields.index("request_id"),
-    EventKind.MARKET_STATUS_REPORTED: MarketStatusReported._fields.index("request_id"),
-}
-_FIRST_COUNT: Final = MarketStatusReported._fields.index("closed")
+_QUERIES: Final = QueryOrders, QueryInstruments, QueryPositions, QueryAccount, QueryMarketStatus
+_ANSWERS: Final = (
+    OrderListed,
+    InstrumentsListed,
+    PositionListed,
+    AccountReported,
+    MarketStatusReported,
+)
+_ANSWER_KINDS: Final = frozenset(
+    (
+        EventKind.ORDER_LISTED,
+        EventKind.INSTRUMENTS_LISTED,
+        EventKind.POSITION_LISTED,
+        EventKind.ACCOUNT_REPORTED,
+        EventKind.MARKET_STATUS_REPORTED,
+    )
+)
+"""The kinds of _ANSWERS, so that the reports of orders pass without a conversion."""
 _ALL_ORDERS, _REJECTED, _OTHER = 7, 0, 99  # MassCancelResponse(531), MassCancelRejectReason(532)
 
 
 def key_of(event: Event) -> Hashable | None:
     """The `key` of the request that an event answers, if that request went to all partitions."""
     kind = event[0]
-    if kind in _ID_OF_ANSWER:
-        request_id: str = event[_ID_OF_ANSWER[kind]]
-        return request_id if len(request_id) > MAX_ID_LENGTH else None
-    if kind == EventKind.ORDERS_CANCELED and not (canceled := OrdersCanceled(*event)).symbol:
+    if kind in _ANSWER_KINDS and isinstance(answer := decode(event), _ANSWERS):
+        return answer.request_id if len(answer.request_id) > MAX_ID_LENGTH else None
+    if (
+        kind == EventKind.ORDERS_CANCELED
+        and not (canceled := wire.read(OrdersCanceled, event)).symbol
+    ):
         return "q", canceled.cl_ord_id
-    if kind == EventKind.LIST_REPORTED and not (listed := ListReported(*event)).orders:
+    if kind == EventKind.LIST_REPORTED and not (listed := wire.read(ListReported, event)).orders:
         is_repeated = listed.occasion == ListOccasion.REPEATED
         return None if is_repeated else (listed.msg_seq_num, listed.list_id)
     return None
@@ -152,14 +177,15 @@ class MassCancel(Join):
 
     @property
     def key(self) -> Hashable:  # type: ignore[override]
-        return "q", self._asked[_ID_OF_COMMAND]
+        return "q", wire.read(FullCancelOrders, self._asked).cl_ord_id
 
     def on_applied(self, partition: int) -> None:
         """The answer to a large cancel comes later."""
 
     def finish(self, now: str) -> list[Message]:
-        asked, answers = CancelOrders(*self._asked[: len(CancelOrders._fields)]), self._in_order()
-        parts = [OrdersCanceled(*each.event) for each in answers]
+        asked = wire.read(FullCancelOrders, self._asked)
+        answers = self._in_order()
+        parts = [wire.read(OrdersCanceled, each.event) for each in answers]
         canceled, text = sum(each.canceled for each in parts), ""
         if self.missing:
             text = (
@@ -188,7 +214,9 @@ class OfList(Join):
 
     @property
     def key(self) -> Hashable:  # type: ignore[override]
-        return self._seq, self._asked[_ID_OF_COMMAND]
+        asked = wire.read_command(self._asked)
+        assert isinstance(asked, CancelList | QueryList), f"{asked} concerns no list"
+        return self._seq, asked.list_id
 
     def finish(self, now: str) -> list[Message]:
         if len(self.answers) + len(self.missing) < self._count:
@@ -208,7 +236,8 @@ class Books(Join):
 
     def forget(self, partition: int) -> None:
         """Drop the notes of commands that are never submitted."""
-        for book in map(QueryBook._make, self.commands.get(partition, ())):
+        for command in self.commands.get(partition, ()):
+            book = wire.read(QueryBook, command)
             self._session.notes.take(f"W{book.request_id}:{book.symbol}")
 
     def finish(self, now: str) -> list[Message]:
@@ -223,8 +252,10 @@ class Query(Join):
     def name(self, token: str) -> None:
         """Give the commands an ID that is too long for a client."""
         self.key = key = f"joined-{token}".ljust(MAX_ID_LENGTH + 1, ".")
-        self._request_id: str = self._asked[_ID_OF_COMMAND]
-        command = (*self._asked[:_ID_OF_COMMAND], key, *self._asked[_ID_OF_COMMAND + 1 :])
+        asked = wire.read_command(self._asked)
+        assert isinstance(asked, _QUERIES), f"{asked} has no request_id"
+        self._request_id = asked.request_id
+        command = wire.trimmed(asked._replace(request_id=key))
         self.commands = dict.fromkeys(self.commands, (command,))
 
     def on_applied(self, partition: int) -> None:
@@ -243,13 +274,14 @@ class Orders(Query):
 
     def name(self, token: str) -> None:
         super().name(token)
+        self._query = wire.read(FullQueryOrders, self._asked)
         self._totals: dict[int, int] = {}
         self._listed = dict.fromkeys(self.commands, 0)
         self._held: list[TimedEvent] = []
         self._latest: TimedEvent | None = None
 
     def take(self, partition: int, answer: TimedEvent) -> Command | None:
-        listed, self._latest = OrderListed(*answer.event), answer
+        listed, self._latest = wire.read(OrderListed, answer.event), answer
         if listed.order_id:
             self._held.append(answer)
             self._listed[partition] += 1
@@ -257,7 +289,7 @@ class Orders(Query):
         if not listed.remaining:
             del self.numbers[partition]
         elif self._listed[partition] % ORDERS_PER_PAGE == 0:
-            return next_page(self._asked, listed._replace(request_id=str(self.key)))
+            return next_page(self._query, listed._replace(request_id=str(self.key)))
         return None
 
     def due(self, *, is_overtaken: bool = False) -> list[Message]:
@@ -265,17 +297,20 @@ class Orders(Query):
         if count <= 0 or not (is_overtaken or len(self._totals) + len(self.missing) >= self._count):
             return []
         held, self._held = self._held[:count], self._held[count:]
-        return [self._order(each, OrderListed(*each.event), 1) for each in held]
+        return [self._order(each, wire.read(OrderListed, each.event), 1) for each in held]
 
     def finish(self, now: str) -> list[Message]:
         if self.missing or self._latest is None:
             return self.due(is_overtaken=True) + self._lacking("the list of orders is incomplete")
-        messages, asked = self.due(), page_query(self._asked)
+        messages = self.due()
         last = self._held[0] if self._held else self._latest
-        listed = OrderListed(*last.event)
+        listed = wire.read(OrderListed, last.event)
         if not self._held:
             listed = listed._replace(
-                order_id=0, symbol=asked.symbol, side=asked.side, ord_status=int(OrdStatus.REJECTED)
+                order_id=0,
+                symbol=self._query.symbol,
+                side=self._query.side,
+                ord_status=int(OrdStatus.REJECTED),
             )
         return [*messages, self._order(last, listed, 0)]
 
@@ -290,10 +325,10 @@ class Instruments(Query):
     """SecurityListRequest(x)."""
 
     def take(self, partition: int, answer: TimedEvent) -> None:
-        self._keep(partition, answer, InstrumentsListed(*answer.event).remaining)
+        self._keep(partition, answer, wire.read(InstrumentsListed, answer.event).remaining)
 
     def finish(self, now: str) -> list[Message]:
-        parts = [(each, InstrumentsListed(*each.event)) for each in self._in_order()]
+        parts = [(each, wire.read(InstrumentsListed, each.event)) for each in self._in_order()]
         parts = [part for part in parts if part[1].rows] or ([] if self.missing else parts[:1])
         total, messages = sum(len(listed.rows) for _, listed in parts), []
         for place, (answer, listed) in enumerate(parts, 1):
@@ -307,10 +342,10 @@ class Positions(Query):
     """RequestForPositions(AN)."""
 
     def take(self, partition: int, answer: TimedEvent) -> None:
-        self._keep(partition, answer, PositionListed(*answer.event).remaining)
+        self._keep(partition, answer, wire.read(PositionListed, answer.event).remaining)
 
     def finish(self, now: str) -> list[Message]:
-        parts = [(each, PositionListed(*each.event)) for each in self._in_order()]
+        parts = [(each, wire.read(PositionListed, each.event)) for each in self._in_order()]
         if not parts:
             return self._lacking("the positions are not known")
         rows = sorted((part for part in parts if part[1].symbol), key=lambda part: part[1].symbol)
@@ -330,14 +365,14 @@ class Collateral(Query):
     """CollateralInquiry(BB)."""
 
     def take(self, partition: int, answer: TimedEvent) -> None:
-        if not AccountReported(*answer.event).remaining:  # each event has the sums
+        if not wire.read(AccountReported, answer.event).remaining:  # each event has the sums
             self._keep(partition, answer, 0)
 
     def finish(self, now: str) -> list[Message]:
         if self.missing:
             return self._lacking("the sums of the account are not known")
         answers = self._in_order()
-        parts = [AccountReported(*each.event) for each in answers]
+        parts = [wire.read(AccountReported, each.event) for each in answers]
         refused = next((each for each in parts if not each.firm), None)
         joined = (refused or account_report(parts))._replace(request_id=self._request_id)
         return [collateral(joined, answers[0].event_seq)]
@@ -349,9 +384,10 @@ class MarketStatus(Query):
     def finish(self, now: str) -> list[Message]:
         if not (answers := self._in_order()):
             return self._lacking("the status is not known")
-        counts = map(sum, zip(*(each.event[_FIRST_COUNT:] for each in answers), strict=True))
-        event = (*answers[0].event[: _FIRST_COUNT - 1], self._request_id, *counts)
-        msg_type, body = self._report(answers[0], event)
+        parts = [wire.read(MarketStatusReported, each.event) for each in answers]
+        counts = map(sum, zip(*map(instrument_counts, parts), strict=True))
+        joined = MarketStatusReported(parts[0].kind, parts[0].owner, self._request_id, *counts)
+        msg_type, body = self._report(answers[0], joined)
         if self.missing:  # Text(58) is the last field
             body = f"{body[:-1]}. {unavailable(self.missing)} and not counted\x01"
         return [(msg_type, body)]

@@ -16,6 +16,7 @@ from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.machine.timings import Timings
 from replicated_exchange.cluster.replication.traces import ClientTrace
 from replicated_exchange.cluster.server.tasks import Tasks
+from replicated_exchange.gateway.audience import owner_of
 from replicated_exchange.gateway.fix.session_layer.store import ProgressFile
 from replicated_exchange.gateway.order_entry import PastEvent
 from replicated_exchange.gateway.outage import OutageMonitor
@@ -184,7 +185,8 @@ class Links:
                     found, end, is_end = await link.client.query("node", request)
                     last = link.last_event_seq
                     past = (PastEvent._make(each) for each in found if each[0] <= last)
-                    self._reader.take_past(link, [e for e in past if e.event[1] not in link.owners])
+                    new = [each for each in past if owner_of(each.event) not in link.owners]
+                    self._reader.take_past(link, new)
                     if end > last and link.is_ready:
                         return
                     first = min(end, last + 1)

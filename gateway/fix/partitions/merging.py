@@ -12,7 +12,7 @@ from typing import Final, Protocol, final
 
 from replicated_exchange.cluster.client import EventBatch
 from replicated_exchange.cluster.gaps import SHARD_NUMBERS
-from replicated_exchange.gateway.audience import Numbered, events_by_reader
+from replicated_exchange.gateway.audience import Numbered, events_by_reader, owner_of
 from replicated_exchange.gateway.fix.client_session import ClientSession, Times
 from replicated_exchange.gateway.fix.drop_copy import DropCopy
 from replicated_exchange.gateway.fix.order_entry import Backend, OrderEntry
@@ -24,8 +24,11 @@ from replicated_exchange.gateway.fix.session_layer.store import (
 )
 from replicated_exchange.gateway.order_entry import PastEvent
 from replicated_exchange.native.events import NumberedEvents
+from replicated_exchange.oms import wire
 from replicated_exchange.oms.commands import HOME, PARTITIONS_MAX
 from replicated_exchange.oms.events import (
+    AccountCalled,
+    CallEnded,
     EmergencyClosed,
     Event,
     EventKind,
@@ -132,7 +135,7 @@ class Merger:
         now_ns = self._entry.clock_ns()
         positions, stored_through = self._entry.waiting_positions, {}
         for event_seq, time_ns, event in past:
-            owner = event[1]
+            owner = owner_of(event)
             stored_through[owner] = event_seq
             for session in self._entry.audience[owner]:
                 is_needed = positions.is_needed(session.settings, owner, event_seq, link.started_at)
@@ -180,7 +183,7 @@ class Merger:
         """Handle a restore, or news that another partition has brought already. Returns False for
         any other event, which the backend reports."""
         if event[0] == EventKind.SESSION_RESTORED:
-            self._take_restore(session, SessionRestored(*event), seq // SHARD_NUMBERS)
+            self._take_restore(session, wire.read(SessionRestored, event), seq // SHARD_NUMBERS)
             return True
         if event[0] in _OF_ALL_PARTITIONS and _is_told(session.store, event, seq, times.transact):
             session.store.append_passed(seq)  # after a crash it must not count as new
@@ -269,10 +272,10 @@ class PartitionedDropCopy(DropCopy):
 def _is_told(store: SessionStore, event: Event, seq: int, transact_time: str) -> bool:
     """Whether the client has this news already. The mark of a party is its latest status. That of
     an emergency is its time, and a bit for each partition that has reported it."""
-    if event[0] in _OF_CALLS:
-        return _is_copy_of_a_call(store, event, seq // SHARD_NUMBERS)
-    if event[0] == EventKind.STATUS_SET:
-        status = StatusSet(*event)
+    record = decode(event)
+    if isinstance(record, AccountCalled | CallEnded):
+        return _is_copy_of_a_call(store, record, seq // SHARD_NUMBERS)
+    if isinstance(status := record, StatusSet):
         if status.symbol:
             return False
         name = f"status {status.owner} {status.scope} {status.name}"
@@ -280,7 +283,8 @@ def _is_told(store: SessionStore, event: Event, seq: int, transact_time: str) ->
         is_told = store.marks.get(name) == news
         store.append_mark(name, news)
         return is_told
-    if EmergencyClosed(*event).symbol:
+    assert isinstance(record, EmergencyClosed), f"{record} is not news of all partitions"
+    if record.symbol:
         return False
     mark, bit = store.marks.get("emergency", 0), 1 << seq // SHARD_NUMBERS
     time_s = (parse_utc_timestamp(transact_time) or 0) // NS_PER_SECOND
@@ -289,14 +293,13 @@ def _is_told(store: SessionStore, event: Event, seq: int, transact_time: str) ->
     return is_told
 
 
-def _is_copy_of_a_call(store: SessionStore, event: Event, number: int) -> bool:
+def _is_copy_of_a_call(store: SessionStore, call: AccountCalled | CallEnded, number: int) -> bool:
     """The mark has the start of the latest call in ms, and the partition whose events report it:
     the first that has, and then home. The mark of release 1652e47a names only the session."""
-    call = decode(event)
     name, of_session = f"call {call.owner} {call.account}", f"call {call.owner}"
     mark = store.marks.get(name, store.marks.get(of_session, number))
     since_ms, reporter = divmod(mark, PARTITIONS_MAX)
-    if event[0] == EventKind.CALL_ENDED:
+    if isinstance(call, CallEnded):
         return number != reporter
     its_ms = call.since_ns // 10**6
     if its_ms > since_ms or number == HOME:

@@ -73,17 +73,20 @@ from replicated_exchange.gateway.fix.session_layer.store import SessionStore
 from replicated_exchange.gateway.fix.trading import Destination, Trading
 from replicated_exchange.gateway.outage import expire_stale
 from replicated_exchange.gateway.session_facts import FixSessionFacts
+from replicated_exchange.oms import wire
 from replicated_exchange.oms.commands import (
     HOME,
     CloseSession,
     Command,
     CommandKind,
+    FullOpenSession,
     OpenSession,
     QueryBook,
 )
 from replicated_exchange.oms.events import (
     Event,
     EventKind,
+    SessionClosed,
     SessionOpened,
     SessionRefused,
     SessionRestored,
@@ -457,7 +460,9 @@ class PartitionedTrading(Backend):
         assert isinstance(session, PartitionedSession), "session_class has made it"
         kind, leg = event[0], session.legs[seq // SHARD_NUMBERS]
         if kind in _OF_THE_SESSION:
-            if decode(event).gateway_id == self._entry.settings.gateway_id:
+            change = decode(event)
+            assert isinstance(change, SessionOpened | SessionRefused | SessionClosed), f"{change}"
+            if change.gateway_id == self._entry.settings.gateway_id:
                 if kind == EventKind.SESSION_CLOSED:  # the next tick opens it again
                     leg.verdict, leg.is_open = None, False
                 elif leg.opening:
@@ -466,7 +471,7 @@ class PartitionedTrading(Backend):
             self._on_part(session, leg, key, TimedEvent(seq, event, times.transact))
         elif kind != EventKind.SESSION_REMOVED or leg.covered is not None:
             if kind == EventKind.SESSION_RESTORED:
-                session.doubt_numbers(leg, SessionRestored(*event))
+                session.doubt_numbers(leg, wire.read(SessionRestored, event))
                 leg.ids.renew()
                 leg.ids.is_read = False
             elif kind in _OF_THE_DAY:
@@ -566,10 +571,15 @@ class PartitionedTrading(Backend):
         if link.is_down or is_full or name not in link.owners:
             return
         leg.is_reset = is_reset or session.needs_reset(leg)
-        head = int(CommandKind.OPEN_SESSION), name, self._entry.settings.gateway_id
-        command = OpenSession(*head, session.cancels_on_disconnect, leg.is_reset)
-        address = session.connection.peer if session.connection else ""
-        leg.opening = self._submit(session, leg, (*command, address))
+        command = FullOpenSession(
+            int(CommandKind.OPEN_SESSION),
+            name,
+            self._entry.settings.gateway_id,
+            session.cancels_on_disconnect,
+            reset=leg.is_reset,
+            address=session.connection.peer if session.connection else "",
+        )
+        leg.opening = self._submit(session, leg, command)
         leg.verdict, leg.may_be_open, leg.logon_has_passed = None, True, False
 
     def _on_verdict(self, session: PartitionedSession, leg: Leg, now_ns: int) -> None:
@@ -589,7 +599,7 @@ class PartitionedTrading(Backend):
     def _start_leg(self, session: PartitionedSession, leg: Leg) -> None:
         """Let requests go to a partition that has opened the session, if it has its numbers."""
         assert leg.verdict is not None, "the caller has checked it"
-        highest = SessionOpened(*leg.verdict.event).last_msg_seq_num
+        highest = wire.read(SessionOpened, leg.verdict.event).last_msg_seq_num
         if leg.covered is None and highest >= session.logon_seq and not leg.is_reset:
             session.doubt_numbers(leg)  # this Logon would have been too low
         if session.needs_reset(leg):

@@ -35,6 +35,7 @@ from replicated_exchange.gateway.fix.spare.logins import Logins
 from replicated_exchange.gateway.fix.spare.recording import RecordedStore
 from replicated_exchange.gateway.fix.spare.records import Client, Progress, Record, record_of
 from replicated_exchange.gateway.fix.spare.session_copy import Reporting, SessionCopy
+from replicated_exchange.oms import wire
 from replicated_exchange.oms.events import EventKind, SessionRecorded
 from replicated_exchange.oms.events.sessions import records_of
 
@@ -158,7 +159,9 @@ class Follower:
         async with aclosing(reader.batches(after, end)) as batches:
             async for batch in batches:
                 for event_seq, event in batch.events:
-                    await self._take_part(SessionRecorded(*event), event_seq, batch.time_ns)
+                    await self._take_part(
+                        wire.read(SessionRecorded, event), event_seq, batch.time_ns
+                    )
                     self._records_at = event_seq
                 self._records_at = batch.position.number
 

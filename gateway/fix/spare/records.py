@@ -118,8 +118,13 @@ def commands_of(owner: str, record: Record) -> Iterator[SessionRecord]:
     data = bytes([FORMAT_VERSION]) + _encode(record)
     for start in range(0, len(data), _PART_BYTES):
         end = start + _PART_BYTES
-        kind, is_last = int(CommandKind.SESSION_RECORD), end >= len(data)
-        yield SessionRecord(kind, owner, start == 0, is_last, data[start:end])
+        yield SessionRecord(
+            int(CommandKind.SESSION_RECORD),
+            owner,
+            is_first=start == 0,
+            is_last=end >= len(data),
+            data=data[start:end],
+        )
 
 
 def record_of(data: bytes) -> Record:

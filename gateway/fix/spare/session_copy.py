@@ -28,6 +28,7 @@ from replicated_exchange.gateway.fix.spare.records import (
     Sent,
 )
 from replicated_exchange.native.events import NumberedEvents
+from replicated_exchange.oms import wire
 from replicated_exchange.oms.events import EventKind, SessionRestored
 from replicated_exchange.protocols.fix import FixEncoder, format_utc_timestamp, possible_resend
 from replicated_exchange.protocols.fix_dictionary import VERSIONS
@@ -119,7 +120,7 @@ class SessionCopy:
             event_seq, event = events[place]
             place += 1
             if event[0] == EventKind.SESSION_RESTORED:
-                self.restored_s = SessionRestored(*event).restored_s
+                self.restored_s = wire.read(SessionRestored, event).restored_s
             elif event[0] == EventKind.TRADING_DAY_STARTED:
                 self.day_began_ns = time_ns
             elif not is_in_scope(event, accounts):
