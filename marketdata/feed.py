@@ -382,10 +382,10 @@ class ItchFeed:
                 self._add_instrument(symbol, locate)
                 halted = m.StockTradingAction(locate, 0, time, symbol, "H", "", "")
                 return [directory_message(locate, time, symbol, event.lot_size), halted]
-            case e.TradingAction(symbol=symbol, stock_locate=locate, trading_state=state) if (
-                locate in self._stocks or not self._rules.feed_omits_unannounced_instruments
-            ):
-                return [trading_action_message(locate, time, symbol, state, event.reason)]
+            case e.TradingAction(symbol=symbol, trading_state=state, reason=reason):
+                is_announced = event.stock_locate in self._stocks
+                if is_announced or not self._rules.feed_omits_unannounced_instruments:
+                    return [trading_action_message(event.stock_locate, time, symbol, state, reason)]
             case e.SystemEvent():
                 return [m.SystemEvent(0, 0, time, code) for code in self._system_codes(event.code)]
             # After the end of the day, the next day publishes the restriction.

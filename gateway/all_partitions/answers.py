@@ -1,6 +1,7 @@
 """The answers of all partitions to a query of oms/queries/catalog.py, in the form that one has."""
 
 from __future__ import annotations
+from replicated_exchange.oms.answers import AccountRow
 
 from collections.abc import Awaitable, Callable, Sequence
 from operator import itemgetter
@@ -67,7 +68,7 @@ async def _accounts(partitions: Partitions, query: _AnyQuery, *values: int | str
     first, page = await _of_first_there(partitions, query, *values)
     names = [row["account"] for row in page["accounts"]]
 
-    async def read(number: int) -> dict[str, Row]:
+    async def read(number: int) -> dict[str, AccountRow]:
         asked = number != first
         rows = (
             await partitions.ask(number, catalog.ACCOUNT_ROWS, *names)

@@ -9,7 +9,8 @@ from typing import NamedTuple, Protocol
 
 from replicated_exchange.cluster.client import ClusterClient, ConnectionState
 from replicated_exchange.gateway.fix.drop_copy import DropCopy
-from replicated_exchange.gateway.fix.order_entry import Backend, OrderEntry, Recorder
+from replicated_exchange.gateway.fix.order_entry import OrderEntry
+from replicated_exchange.gateway.fix.parts import Backend, Recorder
 from replicated_exchange.gateway.fix.trading import Trading
 from replicated_exchange.gateway.metrics import Gauge
 from replicated_exchange.gateway.session_process import client_options

@@ -27,7 +27,7 @@ from replicated_exchange.gateway.fix.client_session import ClientSession, TimedE
 from replicated_exchange.gateway.fix.connection import Connection
 from replicated_exchange.gateway.fix.drop_copy_accounts import is_in_scope
 from replicated_exchange.gateway.fix.inbox import Inbox
-from replicated_exchange.gateway.fix.order_entry import Backend
+from replicated_exchange.gateway.fix.parts import Backend
 from replicated_exchange.gateway.fix.session_layer.session import Received
 from replicated_exchange.gateway.fix.session_layer.settings import FixSessionSettings
 from replicated_exchange.gateway.session_facts import FixSessionFacts
@@ -114,7 +114,7 @@ class DropCopy(Backend):
         name, gateway_id = session.settings.comp_id, self._entry.settings.gateway_id
         opened = SessionOpened(int(EventKind.SESSION_OPENED), name, gateway_id, 0)
         session.verdict = TimedEvent(self._entry.last_event_seq, opened, "")
-        self._entry.decide_opening(session, now_ns)
+        self._entry.logons.decide(session, now_ns)
 
     def take_frequent(self, connection: Connection, inbox: Inbox) -> bool:
         """No message becomes a command."""
@@ -138,7 +138,7 @@ class DropCopy(Backend):
         """Copy the report of an event, unless it was stored before a crash. A past event is copied
         even if the store has later events of other sessions."""
         if event[0] == EventKind.SESSION_RESTORED and not is_past:
-            self._entry.on_restore(session, wire.read(SessionRestored, event))
+            self._entry.logons.on_restore(session, wire.read(SessionRestored, event))
         if event[0] not in COPIED_KINDS or (seq <= session.store.last_event_seq and not is_past):
             return
         if not is_in_scope(event, session.settings.copied_accounts):

@@ -3,9 +3,8 @@
     35=D  take() -> FixSession.receive() -> Backend.deliver() -> a command in the queue
     35=8  on_batch() -> Backend.on_event() -> FixSession.send() -> _flush() -> the connection
 
-OrderEntry has what all FIX gateways share: connections, Logons, stores and timers. Its Backend
-decides what requests and events mean. A test exchange puts Faults in front of the backend, and a
-gateway with a spare puts a Recorder there.
+OrderEntry has what all FIX gateways share: connections, stores and timers. Its Backend decides what
+requests and events mean (parts.py), and logons.py has the way from a Logon to its answer.
 
 The compiled core does the same for most orders and reports, many in one call: take_frequent() and
 _report_frequent(). It stops at a message or event that it does not know, and continues behind it.
@@ -19,10 +18,6 @@ again, and one that was lost on the way is asked for with a ResendRequest.
 Exactly once, out: a report is stored with the number of its event before it goes on the socket.
 After a crash the events are read again from a little earlier, and those stored already are skipped.
 
-A Logon is answered when the cluster has opened the session. Events keep arriving meanwhile: those
-before the SessionOpened are numbered before the answer, and later ones are held until the Logon is
-answered.
-
 During an outage (gateway/outage.py) the gateway rejects requests. It stores each rejection, with
 the number of the rejected message, before it sends it. So the message never becomes a command, even
 if the client resends it after a crash.
@@ -31,16 +26,13 @@ if the client resends it after a crash.
 from __future__ import annotations
 
 import dataclasses
-from abc import ABC, abstractmethod
-from collections.abc import Awaitable, Callable, Collection, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 from contextlib import closing, suppress
-from functools import partial
-from operator import attrgetter
 from pathlib import Path
-from typing import Any, Final, Protocol, Unpack, final
+from typing import Final, Unpack, final
 
 from replicated_exchange import native
-from replicated_exchange.cluster.client import COMMANDS_PER_FRAME, ClusterClient, EventBatch
+from replicated_exchange.cluster.client import ClusterClient, EventBatch
 from replicated_exchange.cluster.codec import FROM_OLDEST_EVENT
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.machine.folders import make_folder
@@ -48,46 +40,35 @@ from replicated_exchange.cluster.server import bugs
 from replicated_exchange.gateway import grants
 from replicated_exchange.gateway.audience import Numbered, audience_of, events_by_reader, owner_of
 from replicated_exchange.gateway.control import Refused
-from replicated_exchange.gateway.fix.admission import ConnectionAdmission, Counters, log_logon
+from replicated_exchange.gateway.fix.admission import ConnectionAdmission, Counters
 from replicated_exchange.gateway.fix.application.open_requests import (
     LONG_ANSWERS,
     Listings,
 )
-from replicated_exchange.gateway.fix.application.report_templates import Reporter, report_templates
-from replicated_exchange.gateway.fix.application.reports import application_message
+from replicated_exchange.gateway.fix.application.report_templates import report_templates
 from replicated_exchange.gateway.fix.application.request_templates import RequestTemplates
 from replicated_exchange.gateway.fix.application.requests import (
     Answer,
-    Outcome,
 )
-from replicated_exchange.gateway.fix.application.texts import Facts, news, reject_text
+from replicated_exchange.gateway.fix.application.texts import news
 from replicated_exchange.gateway.fix.client_session import (
     ClientSession,
-    Submitter,
     TimedEvent,
     Times,
 )
-from replicated_exchange.gateway.fix.connection import Connection, Output
+from replicated_exchange.gateway.fix.connection import Connection
 from replicated_exchange.gateway.fix.drop_copy_scope import unasked_problem
 from replicated_exchange.gateway.fix.inbox import Inbox
+from replicated_exchange.gateway.fix.logons import NOT_REACHED, Logons
+from replicated_exchange.gateway.fix.parts import Backend, Faults, Front, Recorder, Send
 from replicated_exchange.gateway.fix.receipts import Receipt, ReceiptFile
-from replicated_exchange.gateway.fix.redelivery import Redeliveries, Redelivery
 from replicated_exchange.gateway.fix.restores import (
-    FOLDER_IS_LOST,
-    MUST_RESET,
-    NextLogon,
-    has_lost_reports,
-    is_acceptable,
     is_too_low,
-    must_reset,
-    restore_news,
 )
-from replicated_exchange.gateway.fix.session_layer.logon import logon_problem, version_of
 from replicated_exchange.gateway.fix.session_layer.retention import Retention
 from replicated_exchange.gateway.fix.session_layer.schedule import Periods
 from replicated_exchange.gateway.fix.session_layer.session import (
     HEARTBEAT,
-    LOGON,
     LOGOUT,
     REJECT,
     Ended,
@@ -118,18 +99,12 @@ from replicated_exchange.gateway.order_entry import (
     PastEvent,
     Surroundings,
 )
-from replicated_exchange.gateway.session_facts import FaultFacts, FixSessionFacts
+from replicated_exchange.gateway.session_facts import FixSessionFacts
 from replicated_exchange.native.events import NumberedEvents
-from replicated_exchange.oms import wire
 from replicated_exchange.oms.commands import HOME
 from replicated_exchange.oms.events import (
-    Event,
     EventKind,
-    SessionOpened,
-    SessionRefused,
-    SessionRestored,
 )
-from replicated_exchange.oms.events.table import decode
 from replicated_exchange.protocols.fix import (
     NS_PER_SECOND,
     FixMessage,
@@ -141,197 +116,16 @@ from replicated_exchange.protocols.fix import (
 
 logger = system.logger(__name__)
 
-_SESSION_OPENED: Final = int(EventKind.SESSION_OPENED)
-_SESSION_REFUSED: Final = int(EventKind.SESSION_REFUSED)
 _SESSION_WAITS: Final = int(EventKind.SESSION_WAITS)
 _SESSION_CONTINUES: Final = int(EventKind.SESSION_CONTINUES)
 _LOGON_PASSED: Final = int(EventKind.LOGON_PASSED)
-_HELD: Final = attrgetter("held")
-NOT_REACHED: Final = "the exchange is unavailable"
-"""The logged reason for disconnecting a client whose Logon the cluster does not answer."""
+_POSS_DUP_FLAG: Final = 43
+_TEST_REQ_ID: Final = 112
 _STILL_WAITS: Final = "earlier requests of the session are still queued"
 NOT_ENTERED: Final = (
     "An internal error has occurred; the request was not entered. Contact the exchange operator"
 )
 REMOVED: Final = "The exchange operator has removed this session"
-
-
-class Backend(ABC):
-    """The meaning of requests and events: trading or a drop copy, at one log or at all partitions.
-    It is made before the stores are open."""
-
-    reporter: Reporter = staticmethod(application_message)
-    session_class: type[ClientSession] = ClientSession
-    core_reads = False
-    """Whether the twin of Connection.data_received may submit requests in its place."""
-    has_one_log = True
-
-    def __init__(self, entry: OrderEntry) -> None:
-        self._entry = entry
-
-    def owners(self, client: FixSessionSettings) -> tuple[str, ...]:
-        """The trading sessions whose events this client receives: its own."""
-        return (client.comp_id,)
-
-    def adopt(self, store: SessionStore) -> None:  # noqa: B027
-        """Prepare a store that has just been opened."""
-
-    @property
-    @abstractmethod
-    def queue_capacity(self) -> int:
-        """The required size of the command queue."""
-
-    def queue_of(self, event_seq: int) -> ClusterClient:
-        """The queue for a command that follows from this event."""
-        return self._entry.queue
-
-    # ---- requests ----
-
-    def admits(self, session: ClientSession, message: FixMessage) -> bool:
-        """Look at the next message before is_full() is asked. Returns False if it must wait."""
-        return True
-
-    def is_full(self, session: ClientSession | None = None) -> bool:
-        """Whether the messages of this session, or of all sessions, must wait."""
-        if self._entry.outage.is_long:
-            return False  # every request is rejected at once
-        if session is not None:
-            return self.room_for(session, self._entry.queue) <= 0
-        return self._entry.queue.pending >= self._entry.settings.max_pending
-
-    def room_for(self, session: Submitter, queue: ClusterClient) -> int:
-        """How many commands a session may submit now. Those that wait in the state machine have a
-        bound of their own (gateway/read_ahead.py)."""
-        most, unanswered = self._entry.settings.max_pending_per_session, session.unanswered
-        room = most - unanswered.count
-        if session.waits:
-            room += self._entry.read_ahead.granted(session)
-            if room <= 0:
-                room += self._entry.read_ahead.extend(session)
-            room = min(room, most - unanswered.count_after(queue.answered))
-        return min(room, self._entry.settings.max_pending - queue.pending, COMMANDS_PER_FRAME)
-
-    def is_read_ahead(self, session: ClientSession) -> bool:
-        return session.unanswered.count >= self._entry.settings.max_pending_per_session
-
-    def is_too_many(self, session: ClientSession, message: FixMessage) -> bool:
-        """Whether a query would exceed a limit on the open ones."""
-        return session.listings.refusal(message) is not None
-
-    @abstractmethod
-    def take_frequent(self, connection: Connection, inbox: Inbox) -> bool:
-        """Let the compiled core take the first messages. Returns whether the inbox is empty now."""
-
-    @abstractmethod
-    def deliver(
-        self, session: ClientSession, received: Received, now_ns: int, received_ns: int
-    ) -> None:
-        """Turn an application message into commands, or answer it."""
-
-    # ---- sessions ----
-
-    @abstractmethod
-    def open(self, session: ClientSession, *, is_reset: bool, now_ns: int) -> None:
-        """Have a valid Logon answered, now or later."""
-
-    def leave(self, session: ClientSession) -> None:  # noqa: B027
-        """The connection of a session ends."""
-
-    @abstractmethod
-    def close_in_cluster(self, session: ClientSession) -> None:
-        """Close a session that may be open at the nodes."""
-
-    def add_facts(self, session: ClientSession, facts: FixSessionFacts) -> None:  # noqa: B027
-        """Add to the session's row in /sessions, or correct it."""
-
-    # ---- events and time ----
-
-    @abstractmethod
-    def on_event(
-        self, session: ClientSession, seq: int, event: Event, times: Times, is_past: bool = False
-    ) -> None:
-        """Process event number `seq`. `is_past`: its session was not followed before."""
-
-    @abstractmethod
-    def follow_cluster(self, now_ns: int) -> None:
-        """Handle outages. It is called at each tick."""
-
-    def cursors(self) -> list[int]:
-        """For each partition, the event up to which a start reads none again."""
-        return [self._entry.progress.event_seq]
-
-    def write_progress(self) -> None:
-        """Events that are read but not stored must be read again after a crash."""
-        is_holding = any(map(_HELD, self._entry.waiting))  # these include all that are opening
-        if self._entry.last_event_seq > self._entry.progress.event_seq and not is_holding:
-            self._entry.progress.write(self._entry.last_event_seq)
-
-    def close(self) -> None:  # noqa: B027
-        """Close the backend's own files."""
-
-
-class Front(Protocol):
-    """The backend, or a part that gets these calls first and passes them on to it."""
-
-    def is_full(self, session: ClientSession | None = None) -> bool: ...
-    def on_event(
-        self, session: ClientSession, seq: int, event: Event, times: Times, is_past: bool = False
-    ) -> None: ...
-
-
-class Send(Protocol):
-    """See ClientSession.send."""
-
-    def __call__(
-        self,
-        session: ClientSession,
-        /,
-        msg_type: str,
-        body: str,
-        sending_time: str,
-        event_seq: int = 0,
-        answered_seq: int = 0,
-    ) -> None: ...
-
-
-class Faults(Front, Protocol):
-    """The faults of a test exchange (faults/injector.py)."""
-
-    takes_faults: bool
-
-    @property
-    def active(self) -> Collection[str]: ...
-    @property
-    def send(self) -> Send: ...
-    def output(self) -> Output: ...
-    def loses(self, connection: Connection, message: FixMessage) -> bool: ...
-    def take_frequent(self, connection: Connection, inbox: Inbox) -> bool: ...
-    def deliver(
-        self, session: ClientSession, received: Received, now_ns: int, received_ns: int
-    ) -> None: ...
-    def change_outcome(
-        self,
-        session: ClientSession,
-        message: FixMessage,
-        seq: int,
-        sending_time: str,
-        outcome: Outcome,
-    ) -> Outcome: ...
-    def leave(self, session: ClientSession, now_ns: int) -> None: ...
-    def on_time(self) -> None: ...
-    def facts(self, session: ClientSession) -> list[FaultFacts]: ...
-
-
-class Recorder(Front, Protocol):
-    """Puts the changes of the stores into the log, for a spare (spare/recording.py)."""
-
-    @property
-    def queue_capacity(self) -> int: ...
-    def output(self) -> Output: ...
-    def open_store(self, comp_id: str, path: Path) -> SessionStore: ...
-    def on_clients_changed(self) -> None: ...
-    async def share_clients(self) -> None: ...
-    def on_time(self) -> None: ...
 
 
 @final
@@ -363,6 +157,8 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
         if recorder:  # its stores follow the log, so the positions no longer describe them
             self.waiting_positions.clear()
         if behind := self.waiting_positions.sessions:
+            # These sessions lack earlier events. They start as waiting ones even if they are
+            # granted again, because a reload then takes them with their past.
             behind.update(grants.lacking_in(settings, self.clients_field))
             settings = grants.without(settings, self.clients_field, behind)
         super().__init__(settings, **surroundings)
@@ -371,26 +167,29 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
         self.counters = Counters()
         self.traffic: Traffic = self.counters
         self._stalled: dict[Connection, None] = {}
-        self._waiting: dict[ClientSession, None] = {}  # with unanswered commands
+        """The connections whose next message waits. A dict keeps them in their order."""
+        self._waiting: dict[ClientSession, None] = {}
+        """The sessions with unanswered commands, which include those that are being opened."""
+
         self._transact_times = UtcTimestampCache()
         self._request_templates = RequestTemplates(settings.sender_comp_id)
         self._templates: dict[tuple[str, bool], native.core.Templates] = {}
         """Of reports, by FIX version, and by whether the session has notes."""
         self._report_templates: dict[tuple[str, bool], native.core.Templates] = {}
         """Those that the twin may use for any session."""
+
         make_folder(settings.data_dir)
         self.progress = ProgressFile(settings.data_dir / PROGRESS_FILE, sync=settings.store_sync)
-        self._started_at = self.last_event_seq = self.progress.event_seq
-        self._day_began_ns = 0
-        if (settings.data_dir / DAY_FILE).exists():
-            with closing(ProgressFile(settings.data_dir / DAY_FILE)) as file:
-                self._day_began_ns = file.event_seq
+        self.last_event_seq = self.progress.event_seq
+        self._started_at = self.progress.event_seq
+        """The last event before those that this process reads."""
+        self._day_began_ns = _stored_start_of_day(settings.data_dir)
         self.receipts = ReceiptFile(settings.data_dir, sync=settings.store_sync)
         self.receipt_ns = 0
         """A client with new reports is asked for a receipt this often; 0: never."""
         self.is_rebuilding = False
         """The folder was empty, and the gateway has not read the earlier events yet."""
-        self._redeliveries = Redeliveries(self.clock_ns)
+
         self.sessions: dict[str, ClientSession] = {}
         self.turns: Turns[ClientSession] = Turns()
         self._audience: dict[str, list[ClientSession]] = {}
@@ -398,6 +197,8 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
         # The parts share these objects with the twins, which read the private names.
         self.stalled, self.waiting, self.outage = self._stalled, self._waiting, self._outage
         self.read_ahead, self.observe_latency_s = self._read_ahead, self._observe_latency_s
+
+        self.logons = Logons(self)
         self.backend = backend(self)
         self.faults = faults(self) if faults else None
         self.recorder = recorder(self) if recorder else None
@@ -405,6 +206,7 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
         self.front: Front = self.faults or self.recorder or self.backend
         self._requests: Faults | Backend = self.faults or self.backend
         self.send: Send = self.faults.send if self.faults else ClientSession.send
+
         if not recorder:
             self.waiting_positions.start(settings, self.backend.cursors())
         self._set_clients(settings)
@@ -422,30 +224,17 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
         faults.takes_faults = True
         for connection in self._admission.connections:
             connection.output = faults.output()
+            # The twins of a connection would pass the faults by.
             connection.core_reads = connection.core_writes = False
 
     def _set_clients(self, settings: FixGatewaySettings) -> None:
         """Open the stores of new clients and give all their settings. Raises StoreError, and has
         then changed nothing."""
-        stores: dict[str, SessionStore] = {}
-        try:
-            for comp_id in settings.sessions:
-                if comp_id not in self.sessions:
-                    stores[comp_id] = self._open_store(comp_id)
-        except StoreError:
-            for store in stores.values():
-                store.close()
-            raise
+        stores = self._open_stores(name for name in settings.sessions if name not in self.sessions)
         self.settings = settings
         for comp_id, client in settings.sessions.items():
             if comp_id in stores:
-                store, receipt = stores[comp_id], self.receipts.of(comp_id)
-                self.sessions[comp_id] = self.backend.session_class(
-                    client, settings, store, self.counters, receipt, self._request_templates
-                )
-                self.turns.add(self.sessions[comp_id])
-                if began_ns := self._day_began_ns:
-                    self.sessions[comp_id].begin_trading_day(format_utc_timestamp(began_ns))
+                self._add_session(comp_id, client, stores[comp_id])
             self.sessions[comp_id].settings = client
         self.audience = self._audience = audience_of(
             (self.sessions[name], self.backend.owners(each))
@@ -454,14 +243,38 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
         if self.recorder is not None:
             self.recorder.on_clients_changed()
 
+    def _add_session(self, comp_id: str, client: FixSessionSettings, store: SessionStore) -> None:
+        receipt = self.receipts.of(comp_id)
+        session = self.backend.session_class(
+            client, self.settings, store, self.counters, receipt, self._request_templates
+        )
+        self.sessions[comp_id] = session
+        self.turns.add(session)
+        if self._day_began_ns:
+            session.begin_trading_day(format_utc_timestamp(self._day_began_ns))
+
     def begin_trading_day(self, session: ClientSession, transact_time: str) -> None:
         """Start a session's trading day. The time is stored, because a restarted gateway does not
         read this event again."""
         session.begin_trading_day(transact_time)
-        if (began_ns := parse_utc_timestamp(transact_time) or 0) > self._day_began_ns:
-            path, self._day_began_ns = self.settings.data_dir / DAY_FILE, began_ns
+        began_ns = parse_utc_timestamp(transact_time) or 0
+        if began_ns > self._day_began_ns:  # each session gets the event, and one write is enough
+            self._day_began_ns = began_ns
+            path = self.settings.data_dir / DAY_FILE
             with closing(ProgressFile(path, sync=self.settings.store_sync)) as file:
                 file.write(began_ns)
+
+    def _open_stores(self, comp_ids: Iterable[str]) -> dict[str, SessionStore]:
+        """Open all of these stores or none. Raises StoreError."""
+        stores: dict[str, SessionStore] = {}
+        try:
+            for comp_id in comp_ids:
+                stores[comp_id] = self._open_store(comp_id)
+        except StoreError:
+            for store in stores.values():
+                store.close()
+            raise
+        return stores
 
     def _open_store(self, comp_id: str) -> SessionStore:
         path = store_path(self.settings.data_dir, comp_id)
@@ -497,33 +310,39 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
         """Take those of the other site, or of this gateway before it has lost its folder."""
         for comp_id, other in receipts.items():
             session = self.sessions.get(comp_id)
-            if session and (session.receipt.is_owed or (self.is_rebuilding and session.is_unused)):
+            if session is None:
+                continue
+            has_lost_its_own = self.is_rebuilding and session.is_unused
+            if session.receipt.is_owed or has_lost_its_own:
                 session.take_receipt(other)
 
     def finish_rebuilding(self) -> None:
         """The earlier events are read. A new store of a session that has a past breaks its
         numbers, whereas the sessions of a new exchange have none."""
-        if self.is_rebuilding:
-            for session in self.sessions.values():
-                store = session.store
-                has_past = bool(store.last_event_seq or store.further or session.receipt.version)
-                session.receipt.is_owed |= session.is_unused and has_past
-            self.receipts.write()
-            self.is_rebuilding = False
+        if not self.is_rebuilding:
+            return
+        for session in self.sessions.values():
+            store = session.store
+            has_past = bool(store.last_event_seq or store.further or session.receipt.version)
+            if session.is_unused and has_past:
+                session.receipt.is_owed = True
+        self.receipts.write()
+        self.is_rebuilding = False
 
     # ---- reload (gateway/reload.py) ----
 
     def owners_of(self, clients: dict[str, FixSessionSettings]) -> list[str]:
-        return list(
-            dict.fromkeys(name for each in clients.values() for name in self.backend.owners(each))
-        )
+        owners = (name for client in clients.values() for name in self.backend.owners(client))
+        return list(dict.fromkeys(owners))
 
     async def first_past_event_seq(self, owners: Collection[str]) -> int:
         """The first event of this process: a store may have the earlier ones of any session. A
         client that has lost its grant may have waited since an earlier process."""
         after = self.waiting_positions.earliest(owners, HOME, self._started_at)
         for name in self.settings.waiting.keys() & owners:
-            if (path := store_path(self.settings.data_dir, name)).exists():
+            path = store_path(self.settings.data_dir, name)
+            if path.exists():
+                # A damaged store is reported when take_clients() opens it.
                 with suppress(StoreError), closing(SessionStore(path, is_read_only=True)) as store:
                     after = min(after, store.last_event_seq or after)
         return after + 1
@@ -535,18 +354,9 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
         past: list[PastEvent],
     ) -> None:
         """Serve these clients, and report the past events of new sessions. Raises Refused."""
+        self._check_reload(wanted)
         behind = self.waiting_positions.clients
-        known = {name: one for name, one in self.settings.waiting.items() if name in behind}
-        known |= self.settings.sessions
-        earlier = {name for name, one in known.items() if one.copies_by_default}
         returning = [name for name in clients if name in behind and name not in self.sessions]
-        if problem := unasked_problem(wanted.sessions, earlier - self.removed):
-            raise Refused(problem)
-        if wanted.partitions > self.settings.partitions:
-            raise Refused(
-                f"the file has common sessions of {wanted.partitions} partitions, which the "
-                "gateway did not reach at its start: restart it"
-            )
         now_ns = self.clock_ns()
         self.follow_schedule(now_ns)
         elsewhere = {**self.settings.elsewhere, **wanted.elsewhere}
@@ -562,25 +372,45 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
         for session in self.sessions.values():
             self._flush(session, now_ns)
         self.waiting_positions.remove(self._audience, HOME)
-        for name in returning if self.backend.has_one_log else ():  # as close_left_open()
-            self.backend.close_in_cluster(self.sessions[name])
+        if self.backend.has_one_log:
+            # These sessions were absent when close_left_open() ran.
+            for name in returning:
+                self.backend.close_in_cluster(self.sessions[name])
+
+    def _check_reload(self, wanted: FixGatewaySettings) -> None:
+        """Raises Refused if a running gateway cannot take these settings."""
+        behind = self.waiting_positions.clients
+        known = {name: one for name, one in self.settings.waiting.items() if name in behind}
+        known |= self.settings.sessions
+        # Only a drop copy that reads all firms by default already may go on doing so.
+        exempt = {name for name, one in known.items() if one.copies_by_default} - self.removed
+        if problem := unasked_problem(wanted.sessions, exempt):
+            raise Refused(problem)
+        if wanted.partitions > self.settings.partitions:
+            raise Refused(
+                f"the file has common sessions of {wanted.partitions} partitions, which the "
+                "gateway did not reach at its start: restart it"
+            )
 
     def _report_past(self, past: list[PastEvent], now_ns: int) -> None:
+        positions = self.waiting_positions
         for event_seq, time_ns, event in past:
-            if event_seq <= self.last_event_seq:
-                times = self.times(time_ns, now_ns)
-                owner, is_needed = decode(event).owner, self.waiting_positions.is_needed
-                for session in self._audience[owner]:
-                    if is_needed(session.settings, owner, event_seq, self._started_at):
-                        self.front.on_event(session, event_seq, event, times, is_past=True)
+            if event_seq > self.last_event_seq:
+                continue  # a batch will bring it
+            times = self.times(time_ns, now_ns)
+            owner = owner_of(event)
+            for session in self._audience[owner]:
+                if positions.is_needed(session.settings, owner, event_seq, self._started_at):
+                    self.front.on_event(session, event_seq, event, times, is_past=True)
 
     async def share_clients(self) -> None:
         if self.recorder is not None:
             await self.recorder.share_clients()
 
     def log_out_removed(self, name: str) -> None:
-        if self.sessions[name].connection is not None:
-            self.log_out(self.sessions[name], REMOVED, self.clock_ns())
+        session = self.sessions[name]
+        if session.connection is not None:
+            self.log_out(session, REMOVED, self.clock_ns())
 
     # ---- messages of clients ----
 
@@ -590,7 +420,7 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
         if inbox and self._requests.take_frequent(connection, inbox):
             return  # commands alone leave nothing to store or send
         while inbox and self._accept(connection, inbox.first(), inbox.received_ns):
-            if inbox:  # closing the connection has emptied it
+            if inbox:  # it is empty if the message has closed the connection
                 inbox.remove_first()
             if inbox:
                 self._requests.take_frequent(connection, inbox)
@@ -601,44 +431,45 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
         """Process a message. Returns False if it must wait."""
         if self.faults is not None and self.faults.loses(connection, message):
             return True
-        fix = connection.session
         if connection.closing_since_ns:
             self._accept_late(connection, message)
             return True
+        fix = connection.session
         if fix is None:
             # The check of a password may have taken long; a trading session may have begun since.
             return self._accept_first(connection, message, self.clock_ns())
         if fix.state is SessionState.OPENING:
-            return False
+            return False  # the answer to the Logon drains the connection
         session = self.sessions[fix.peer]
         if not self.backend.admits(session, message):
             self._stalled[connection] = None
             return False
+
         # A Logout waits for the answers to earlier requests, so the client gets their reports.
-        is_early = bool(session.unanswered.count) and message.msg_type == LOGOUT
+        is_early = session.unanswered.count > 0 and message.msg_type == LOGOUT
         if session.waits and self.backend.is_read_ahead(session) and not self._outage.is_long:
             # Reading ahead must not turn a burst into rejections, so a request waits for its limit.
             received_ns = connection.restart_arrival()
-            is_early |= not fix.is_within_limit(message, received_ns)
-            is_early |= message.msg_type in LONG_ANSWERS and self.backend.is_too_many(
-                session, message
-            )
+            is_early |= self._exceeds_a_limit(session, message, received_ns)
         if is_early or self.front.is_full(session):
             self._stalled[connection] = None
             self.counters.pauses += 1
             return False
+
         # A message may have waited for long; its answers carry the current time.
         now_ns = self.clock_ns() if connection.is_reading_paused else received_ns
-        # The answer to a TestRequest proves what the client has received. A Logout for a low number
-        # proves that the store lacks messages which the client has.
-        if message.msg_type == HEARTBEAT and message.get(43) != "Y":
-            session.receipt.take_answer(message.get(112) or "", fix.unsent_from)
-        elif message.msg_type == LOGOUT and is_too_low(message):
-            session.receipt.is_owed = True
+        _update_receipt(session, message)
         self.act(session, fix.receive(message, now_ns, received_ns), now_ns, received_ns)
         return True
 
+    def _exceeds_a_limit(self, session: ClientSession, message: FixMessage, now_ns: int) -> bool:
+        """Whether the rate limit, or the limit on open queries, would reject a message now."""
+        is_too_fast = not session.fix.is_within_limit(message, now_ns)
+        is_query = message.msg_type in LONG_ANSWERS
+        return is_too_fast or (is_query and self.backend.is_too_many(session, message))
+
     def _accept_first(self, connection: Connection, message: FixMessage, now_ns: int) -> bool:
+        """Process the first message of a connection. It waits while its password is checked."""
         self.follow_schedule(now_ns)
         if self.front.is_full():
             self._admission.refuse(connection, f"{NOT_REACHED} and the queue is full", now_ns)
@@ -650,14 +481,19 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
 
     def _accept_late(self, connection: Connection, message: FixMessage) -> None:
         """Process a message that follows a Logout."""
-        if (fix := connection.session) is not None:
+        is_logout = message.msg_type == LOGOUT
+        fix = connection.session
+        if fix is not None:
             fix.receive_late(message)
-            if message.msg_type == LOGOUT:  # after a restore, only the exact next number continues
-                self._flush(self.sessions[fix.peer], self.clock_ns())
+            if is_logout:
+                session = self.sessions[fix.peer]
+                # The store must count this message: after a restore, a Logon can continue only
+                # with the exact next number.
+                self._flush(session, self.clock_ns())
                 if fix.has_sent_all:
-                    self.sessions[fix.peer].receipt.take_logout()
+                    session.receipt.take_logout()
             connection.flush(self.clock_ns())
-        if message.msg_type == LOGOUT:
+        if is_logout:
             connection.close()
 
     def act(
@@ -668,7 +504,7 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
             if isinstance(event, Received):
                 self._requests.deliver(session, event, now_ns, received_ns)
             elif isinstance(event, LogonReceived):
-                self._check_logon(session, event.message, now_ns, received_ns)
+                self.logons.check(session, event.message, now_ns, received_ns)
             elif isinstance(event, LimitIgnored):
                 self.log_out(session, event.text, now_ns)
                 if event.is_over_resends:
@@ -678,9 +514,11 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
             event = session.fix.next_event(now_ns)
 
     def on_invalid(self, number: int, problem: str) -> None:
-        """The batch that answers the command sends the rejection."""
+        """Reject the request of a command that the leader does not take. No flush is needed,
+        because the batch that answers the command does that."""
         for session in self._waiting:
-            if seq := session.unanswered.seq_of(number):
+            seq = session.unanswered.seq_of(number)
+            if seq:
                 answer = Answer(REJECT, encode_body([(45, seq), (58, NOT_ENTERED)]))
                 self.answer(session, answer, seq, format_utc_timestamp(self.clock_ns()))
 
@@ -704,192 +542,14 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
             store.append_received(through)
             if session.notes.copies:
                 session.notes.forget_copies(through)
-            if 0 < session.news_logon_seq < through and session.fix.state is SessionState.ACTIVE:
+            # A client that continues after the News of a restore has read it (restores.py).
+            has_continued = 0 < session.news_logon_seq < through
+            if has_continued and session.fix.state is SessionState.ACTIVE:
                 session.note_news_read()
+        # The store goes first, so a client never has a message that a restarted gateway lacks.
         store.flush()
         if session.connection is not None:
             session.connection.flush(now_ns)
-
-    # ---- logging on ----
-
-    def _check_logon(
-        self, session: ClientSession, logon: FixMessage, now_ns: int, received_ns: int
-    ) -> None:
-        closed = self.settings.schedule.why_closed(now_ns)
-        if closed is not None:
-            self.act(session, session.fix.turn_away(closed), now_ns)
-            return
-        problem = logon_problem(logon, session.settings, self.settings, received_ns)
-        is_redelivered = problem is None and session.needs_redelivery(logon)
-        if problem is None and logon.get(141) != "Y" and not is_redelivered:
-            problem = session.version_problem(version_of(logon))
-            if session.receipt.is_owed and session.is_unused and int(logon.get(34) or 0) > 1:
-                problem = FOLDER_IS_LOST
-            if not is_acceptable(logon, session.store.numbering.next_logon, session.fix.next_in):
-                problem = must_reset(session.store.numbering, self.has_lost_power)
-        if problem is not None:
-            self.act(session, session.fix.logout(problem, now_ns), now_ns)
-            return
-        wish = logon.get(8013)
-        if wish is not None:
-            session.cancels_on_disconnect = wish == "Y"
-        if logon.get(141) != "Y" and int(logon.get(789) or 0) > session.fix.next_out:
-            session.receipt.is_owed = True  # the store has lost its end
-        if session.receipt.is_owed:
-            self.receipts.write()  # an accepted Logon ends the store's own demand
-        if is_redelivered:
-            self._start_redelivery(session, logon, now_ns)
-        else:
-            self._open(session, is_reset=logon.get(141) == "Y", now_ns=now_ns)
-
-    def _start_redelivery(self, session: ClientSession, logon: FixMessage, now_ns: int) -> None:
-        """Prepare the messages that follow a demanded reset, and then open the session."""
-        fix, version, most = session.fix, version_of(logon), self.settings.max_backlog_messages
-        session.set_version(version)
-        one = Redelivery(
-            session.store, session.receipt, version, fix.encoder, self.backend.reporter, most
-        )
-        session.redelivery, session.opening_since_ns = one, now_ns
-        one.add((LOGON, encode_body(fix.logon_answer(logon, 2))), now_ns, is_admin=True)
-        if session.store.numbering.next_logon:
-            one.add(restore_news(session.store.numbering, self.has_lost_power), now_ns)
-        wanted = one.copy_piece(now_ns)
-        if one.left:
-            ask, done = partial(self._ask_for_events, session), partial(self._on_copied, session)
-            self._redeliveries.start(one, ask, done, wanted)
-        else:
-            self._open(session, is_reset=True, now_ns=now_ns)
-
-    def _ask_for_events(self, session: ClientSession, first: int) -> Awaitable[Any]:
-        return self._queue.query(
-            "node", ("events", self.backend.owners(session.settings), first, False)
-        )
-
-    def _on_copied(self, session: ClientSession, is_complete: bool) -> None:
-        now_ns, connection = self.clock_ns(), session.connection
-        if is_complete:
-            self._open(session, is_reset=True, now_ns=now_ns)
-        else:
-            self.act(session, session.fix.turn_away(NOT_REACHED), now_ns)
-        self._flush(session, now_ns)
-        if connection is not None:
-            connection.drain()
-
-    def _end_redelivery(self, session: ClientSession) -> None:
-        one, session.redelivery, session.redelivered_through = session.redelivery, None, 0
-        if one is not None:
-            self._redeliveries.cancel(one)
-            one.discard()
-
-    def _open(self, session: ClientSession, *, is_reset: bool, now_ns: int) -> None:
-        if self.faults is not None:  # a Logon may reset the numbers of a running session
-            self.faults.leave(session, now_ns)
-        self.backend.open(session, is_reset=is_reset, now_ns=now_ns)
-
-    def decide_opening(self, session: ClientSession, now_ns: int) -> None:
-        """Answer the Logon after the cluster has applied the OpenSession."""
-        verdict, session.verdict = session.verdict, None
-        session.opening = None
-        if verdict is None:
-            ended = session.fix.logout("The exchange did not open the session", now_ns)
-            self.act(session, ended, now_ns)
-        elif verdict.event[0] == _SESSION_OPENED:
-            if session.store.numbering.reset_pending:
-                # The cluster has forgotten the earlier numbers. The store must record that before
-                # an order with a new number becomes a command.
-                session.set_numbering(session.store.numbering._replace(reset_pending=False))
-            self.accept_logon(session, verdict, now_ns)
-        else:
-            session.is_open_in_cluster = False
-            text = reject_text(
-                wire.read(SessionRefused, verdict.event).reason, Facts(session.settings.comp_id)
-            )
-            self.act(session, session.fix.logout(text, now_ns), now_ns)
-        self._report_held(session, now_ns)
-
-    def accept_logon(self, session: ClientSession, opened: TimedEvent, now_ns: int) -> None:
-        """The Logon's fields are read again here, in the turn of the cluster's answer."""
-        connection = session.connection
-        try:
-            self._answer_logon(session, opened, now_ns)
-        except Exception as error:
-            if connection is None:
-                raise
-            self.connection_failed(connection, error)
-
-    def _answer_logon(self, session: ClientSession, opened: TimedEvent, now_ns: int) -> None:
-        self.counters.logons += 1
-        session.news_logon_seq = 0
-        if (connection := session.connection) is not None:
-            connection.is_logged_on = True
-            # The twins of a connection would pass the faults by.
-            connection.core_writes = self.faults is None
-            connection.core_reads = self.faults is None and self.backend.core_reads
-        fix, logon = session.fix, session.fix.logon
-        assert logon is not None, f"{session.settings.comp_id} is opening without a Logon"
-        version, problem = version_of(logon), None
-        is_redelivered = session.redelivery is not None
-        is_reset = is_redelivered or logon.get(141) == "Y"
-        if not is_acceptable(logon, session.store.numbering.next_logon, fix.next_in):
-            problem = MUST_RESET  # a rescue has happened since the Logon was checked
-        elif is_reset:
-            session.reset_numbers(opened.event_seq, version, now_ns)
-        else:
-            problem = session.version_problem(version)  # a report may have decided it
-            if problem is None and version != session.version:
-                session.set_version(version)
-        last_msg_seq_num = wire.read(SessionOpened, opened.event).last_msg_seq_num
-        ended: Ended | None
-        if problem:
-            ended = fix.logout(problem, now_ns)
-        else:
-            ended = fix.accept(last_msg_seq_num, now_ns, is_answer_stored=is_redelivered)
-        self.act(session, ended, now_ns)
-        if fix.state is not SessionState.ACTIVE:
-            return
-        self.turns.set_heartbeat(session, fix.heartbeat_ns)
-        log_logon(session.settings.comp_id, connection, logon, fix)
-        session.store.append_unsent(0)
-        session.was_cut = False
-        session.receipt.logged_on(version, 0 if is_reset else session.store.last_event_seq, now_ns)
-        if (numbering := session.store.numbering).next_logon:
-            if not is_redelivered:
-                self.send(
-                    session,
-                    *restore_news(numbering, self.has_lost_power),
-                    format_utc_timestamp(now_ns),
-                )
-            if is_reset and not is_redelivered:
-                session.note_news_read()
-            else:
-                session.news_logon_seq = int(logon.get(34) or 0)
-                numbering = session.store.numbering._replace(next_logon=NextLogon.GETS_NEWS)
-                session.set_numbering(numbering)
-        if is_redelivered:
-            session.ask_for_receipt(now_ns)
-
-    def on_restore(self, session: ClientSession, restored: SessionRestored) -> None:
-        """A drop copy gets this event for each session that it watches."""
-        lost = restored.last_event_seq, restored.next_event_seq
-        if has_lost_reports(session.store, restored) and lost not in session.receipt.lost:
-            session.receipt.lost.append(lost)
-            self.receipts.write()
-        if restored.restored_s <= session.store.numbering.restored_s:
-            return
-        session.note_restore(restored)
-        if session.fix.state is SessionState.OPENING and session.receipt.is_owed:
-            # Its Logon was checked for the history before.
-            self.log_out(session, "the exchange has just been restored", self.clock_ns())
-        if session.fix.state is not SessionState.ACTIVE:
-            return
-        numbering, now_ns = session.store.numbering, self.clock_ns()
-        if numbering.next_logon == NextLogon.GETS_NEWS:
-            self.send(
-                session, *restore_news(numbering, self.has_lost_power), format_utc_timestamp(now_ns)
-            )
-            session.note_news_read()
-        else:
-            self.log_out(session, MUST_RESET, now_ns)
 
     # ---- events ----
 
@@ -907,12 +567,15 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
             touched[session] = None
             self._on_events(session, events, 0, batch.time_ns, now_ns)
         self.last_event_seq = batch.last_event_seq
+
+        # The answers follow the events, so a request counts as processed only with its reports.
         for session in list(self._waiting):
             is_opening = session.opening is not None
-            if is_opening or not session.unanswered.are_all_after(batch.answered):
-                touched[session] = None
-                if is_opening or not session.waits:
-                    self._on_answered(session, batch.answered, now_ns)
+            if not is_opening and session.unanswered.are_all_after(batch.answered):
+                continue
+            touched[session] = None
+            if is_opening or not session.waits:
+                self._on_answered(session, batch.answered, now_ns)
         for session in touched:
             self._flush(session, now_ns)
         if self._stalled:
@@ -922,24 +585,26 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
         self, session: ClientSession, events: Numbered, place: int, time_ns: int, now_ns: int
     ) -> None:
         """Process the events of a session from index `place` on, which happened at `time_ns`."""
-        count, times = len(events), None
+        count = len(events)
+        times = None  # formatting them costs time, and the core may report all events
         while (place := self._report_frequent(session, events, place, time_ns, now_ns)) < count:
             event_seq, event = events[place]
+            place += 1
             times = times or self.times(time_ns, now_ns)
-            if event[0] in (_SESSION_WAITS, _SESSION_CONTINUES):
-                session.waits = (
-                    event[0] == _SESSION_WAITS and owner_of(event) == session.settings.comp_id
-                )
+            kind = event[0]
+            if kind in (_SESSION_WAITS, _SESSION_CONTINUES):
+                # A drop copy gets these events of other sessions, and does not wait with them.
+                is_own = owner_of(event) == session.settings.comp_id
+                session.waits = kind == _SESSION_WAITS and is_own
                 if not session.waits:
                     session.logon_has_passed = False
                     self._read_ahead.end(session)
-            elif event[0] == _LOGON_PASSED:
+            elif kind == _LOGON_PASSED:
                 session.logon_has_passed = True
             elif session.opening is None:
                 self.front.on_event(session, event_seq, event, times)
             else:
-                self._hold(session, TimedEvent(event_seq, event, times.transact), now_ns)
-            place += 1
+                self.logons.hold(session, TimedEvent(event_seq, event, times.transact), now_ns)
 
     def times(self, time_ns: int, now_ns: int) -> Times:
         return Times(format_utc_timestamp(now_ns), self._transact_times.format(time_ns))
@@ -964,21 +629,22 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
         partition: int,
     ) -> int:
         """As _report_frequent(), for any partition of a common session."""
-        key = version, has_notes = session.version, bool(session.notes)
-        if not version:
+        if not session.version:
             return place  # send() decides it
         if session.settings.copied_accounts:
             return place  # on_event() selects the events
         with_faults = self.faults.active if self.faults else ()
         if session.settings.comp_id in with_faults:
             return place
+        has_notes = bool(session.notes)
+        key = session.version, has_notes
         templates = self._templates.get(key)
         if templates is None:
             templates = report_templates(
                 self.backend.reporter, session.dialect, has_notes=has_notes
             )
             self._templates[key] = templates
-        if not with_faults:
+        if not with_faults:  # see withdraw_templates()
             self._report_templates[key] = templates
         place, count = session.report_frequent(templates, events, place, time_ns, now_ns, partition)
         self.counters.compiled_out += count
@@ -989,55 +655,36 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
         session to report_packed()."""
         self._report_templates.clear()
 
-    def _hold(self, session: ClientSession, timed: TimedEvent, now_ns: int) -> None:
-        """Handle an event of a session that is being opened.
-
-        A SessionOpened may answer an older OpenSession of this gateway. If another one follows, the
-        events held so far precede the answer to the Logon.
-        """
-        event = timed.event
-        answer = decode(event) if event[0] in (_SESSION_OPENED, _SESSION_REFUSED) else None
-        if (
-            isinstance(answer, SessionOpened | SessionRefused)
-            and answer.gateway_id == self.settings.gateway_id
-        ):
-            session.verdict = timed
-        else:
-            session.held.append(timed)
-        if session.verdict in (None, timed):
-            self._report_held(session, now_ns)
-
-    def _report_held(self, session: ClientSession, now_ns: int) -> None:
-        held, session.held = session.held, []
-        for event_seq, event, transact_time in held:
-            times = Times(format_utc_timestamp(now_ns), transact_time)
-            self.front.on_event(session, event_seq, event, times)
-
     @native.twin
     def _on_answered(self, session: ClientSession, answered: int, now_ns: int) -> None:
         """The cluster has applied all commands up to number `answered`, or has queued them."""
+        # Commands that wait in the state machine are not answered yet. Only the OpenSession can
+        # pass them.
         if session.waits and not session.logon_has_passed:
             return
-        first_received_ns = 0 if session.waits else session.unanswered.answer(answered)
-        if first_received_ns:
-            self._observe_latency_s((now_ns - first_received_ns) / NS_PER_SECOND)
+        if not session.waits:
+            first_received_ns = session.unanswered.answer(answered)
+            if first_received_ns:
+                self._observe_latency_s((now_ns - first_received_ns) / NS_PER_SECOND)
         if session.opening is not None and session.opening <= answered:
-            self._flush(session, now_ns)  # messages numbered before the Logon's answer
-            connection = session.connection
-            self.decide_opening(session, now_ns)
+            self._flush(session, now_ns)  # the messages that are numbered before the Logon's answer
+            connection = session.connection  # the session forgets it if the Logon is refused
+            self.logons.decide(session, now_ns)
             self._flush(session, now_ns)
             if connection is not None:
-                connection.drain()
+                connection.drain()  # the messages behind the Logon have waited
         if not session.unanswered.count and session.opening is None:
             self._waiting.pop(session, None)
 
     def _resume_stalled(self) -> None:
-        if not self.front.is_full():
-            for connection in list(self._stalled):
-                fix = connection.session
-                if fix is None or not self.front.is_full(self.sessions[fix.peer]):
-                    self._stalled.pop(connection, None)
-                    connection.drain()
+        """Offer the waiting messages again, of each connection that has room now."""
+        if self.front.is_full():
+            return
+        for connection in list(self._stalled):  # drain() may stall a connection again
+            fix = connection.session
+            if fix is None or not self.front.is_full(self.sessions[fix.peer]):
+                self._stalled.pop(connection, None)
+                connection.drain()
 
     # The twins know these methods by their private names.
     flush, report_frequent, resume_stalled = _flush, _report_frequent, _resume_stalled
@@ -1063,7 +710,7 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
             if session.connection is not None:
                 self._on_time_of(session, session.connection, now_ns)
         self._admission.on_time(now_ns)
-        if self._stalled:  # a rate limit has room again
+        if self._stalled:  # a rate limit may have room again
             self._resume_stalled()
         self.backend.write_progress()
         self.backend.follow_cluster(now_ns)
@@ -1081,7 +728,8 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
             if ending and session.connection is not None:
                 self.log_out(session, ending, now_ns)
             numbering = session.store.numbering
-            if period_s and numbering.period_s == 0:  # numbers continue until the next period
+            if period_s and numbering.period_s == 0:
+                # The store has no period yet, so its numbers continue until the next one.
                 session.set_numbering(numbering._replace(period_s=period_s))
             elif numbering.period_s < period_s:
                 text = "A new trading day starts; log on again with MsgSeqNum(34) 1"
@@ -1089,22 +737,17 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
 
     @native.twin
     def _on_time_of(self, session: ClientSession, connection: Connection, now_ns: int) -> None:
+        """The timers of one connected session."""
         fix = session.fix
         if connection.is_reading_paused:
-            fix.not_reading(now_ns)
+            fix.not_reading(now_ns)  # the client is not silent while the gateway does not read
+        # A redelivery queues many messages at once, which do not show that the client is slow.
         if fix.backlog > self.settings.max_backlog_messages + session.redelivered_through:
             text = f"The client reads too slowly: {fix.backlog} messages are queued for it"
             self.log_out(session, text, now_ns)
             connection.abort()
             return
-        receipt, store = session.receipt, session.store
-        has_new = store.last_event_seq > receipt.event_seq or store.further != receipt.further
-        if (
-            (receipt.is_owed or has_new)
-            and 0 < self.receipt_ns <= now_ns - receipt.asked_ns
-            and fix.state is SessionState.ACTIVE
-            and not fix.is_silent
-        ):
+        if self._is_receipt_due(session, now_ns):
             session.ask_for_receipt(now_ns)
         ended = fix.on_time(now_ns)
         timeout_ns = self.settings.logon_timeout_s * NS_PER_SECOND
@@ -1112,6 +755,17 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
             ended = fix.turn_away(_STILL_WAITS if session.waits else NOT_REACHED)
         self.act(session, ended, now_ns)
         self._flush(session, now_ns)
+
+    def _is_receipt_due(self, session: ClientSession, now_ns: int) -> bool:
+        """Whether to ask the client for a proof of the reports that it has (receipts.py)."""
+        receipt = session.receipt
+        if not 0 < self.receipt_ns <= now_ns - receipt.asked_ns:
+            return False
+        if session.fix.state is not SessionState.ACTIVE or session.fix.is_silent:
+            return False
+        store = session.store
+        has_new = store.last_event_seq > receipt.event_seq or store.further != receipt.further
+        return has_new or receipt.is_owed
 
     def send_news(self, session: ClientSession, headline: str, line: str, now_ns: int) -> None:
         """News is an application message, so a client that misses it gets it after its next
@@ -1136,8 +790,10 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
         self._admission.leave(connection)
         self._stalled.pop(connection, None)
         fix, connection.session = connection.session, None
-        session = self.sessions[fix.peer] if fix is not None else None
-        if session is not None and session.connection is connection:
+        if fix is None:
+            return
+        session = self.sessions[fix.peer]
+        if session.connection is connection:  # else the session has ended, and may have a new one
             session.note_unsent()
             session.fix.disconnected()
             self._unbind(session, "the connection was lost")
@@ -1145,9 +801,11 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
     def connection_failed(self, connection: Connection, error: Exception) -> None:
         """End the connection. Its session continues as after a crash of the gateway: the next Logon
         requests each message that has neither an answer nor a command."""
-        fix, now_ns = connection.session, self.clock_ns()
+        fix = connection.session
+        now_ns = self.clock_ns()
         bugs.contain(error, f"{fix.peer if fix else connection.peer} is disconnected")
         if fix is not None and (session := self.sessions[fix.peer]).connection is connection:
+            # The failure may have left later messages half processed.
             fix.next_in = session.store.received_through + 1
             self.log_out(session, INTERNAL_ERROR, now_ns)
         connection.finish(now_ns)
@@ -1170,15 +828,19 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
         self.backend.leave(session)
         logger.info("%s disconnected: %s", session.settings.comp_id, reason)
         self.counters.disconnects += 1
-        self._end_redelivery(session)
+
+        self.logons.end_redelivery(session)
         session.listings = Listings()
         session.connection = None
         self.turns.set_heartbeat(session, 0)
+        # The wish in a Logon applies only to its own connection.
         session.cancels_on_disconnect = session.settings.cancel_on_disconnect
         session.opening = None
         session.verdict = None
+
+        # No Logon will be answered now, so the events that were held for it are stored.
         now_ns = self.clock_ns()
-        self._report_held(session, now_ns)
+        self.logons.report_held(session, now_ns)
         self._flush(session, now_ns)
         if session.is_open_in_cluster:
             self.backend.close_in_cluster(session)
@@ -1194,7 +856,9 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
         what_becomes_of = "are canceled" if session.cancels_on_disconnect else "stay"
         line = f"Open orders of this session {what_becomes_of}"
         self.send_news(session, text, line, now_ns)
-        if self.backend.has_one_log:  # only a TestRequest names an event of each partition
+        # The client's answer to the Logout is a receipt. With partitions, only a TestRequest can
+        # name an event of each.
+        if self.backend.has_one_log:
             session.receipt.before_logout = session.store.last_event_seq
         self.act(session, session.fix.logout(text, now_ns), now_ns)
 
@@ -1215,7 +879,8 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
 
     def disconnect(self, name: str) -> None:
         """End the connection of a session with a Logout. Raises Refused."""
-        session, now_ns = self._find(name), self.clock_ns()
+        session = self._find(name)
+        now_ns = self.clock_ns()
         if session.connection is None:
             raise Refused(f"{name} is not connected")
         self.log_out(session, "The exchange operator has disconnected this session", now_ns)
@@ -1223,7 +888,8 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
     def reset(self, name: str) -> None:
         """Restart both sequence numbers of a session at 1 and discard its stored messages. A
         connected client is logged out first. Raises Refused."""
-        session, now_ns = self._find(name), self.clock_ns()
+        session = self._find(name)
+        now_ns = self.clock_ns()
         text = "The operator has reset the sequence numbers; log on again with MsgSeqNum(34) 1"
         self._restart_numbers(session, text, session.store.numbering.period_s, now_ns)
 
@@ -1269,19 +935,39 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
         self._admission.abort()
         for session in self.sessions.values():
             session.connection = None
-            self._end_redelivery(session)
+            self.logons.end_redelivery(session)
 
     def close(self) -> None:
         """Close the stores. Everything that was sent is in them."""
         self._admission.abort()
         for session in self.sessions.values():
-            self._end_redelivery(session)
+            self.logons.end_redelivery(session)
             if self.is_abandoned:
                 session.store.abandon()
             else:
                 self._flush(session, self.clock_ns())
                 session.store.close()
+        # After a failure, or with an unfinished rebuild, the next start must read the events again.
         if not (self.is_abandoned or self.is_rebuilding):
             self.progress.write(self.last_event_seq)
         self.progress.close()
         self.backend.close()
+
+
+def _stored_start_of_day(data_dir: Path) -> int:
+    """The time that begin_trading_day() has stored, or 0."""
+    path = data_dir / DAY_FILE
+    if not path.exists():
+        return 0
+    with closing(ProgressFile(path)) as file:
+        return file.event_seq  # the file holds one number, which is a time here
+
+
+def _update_receipt(session: ClientSession, message: FixMessage) -> None:
+    """Note what a message proves about the reports that the client has (receipts.py)."""
+    if message.msg_type == HEARTBEAT and message.get(_POSS_DUP_FLAG) != "Y":
+        # The answer to a TestRequest proves that the client has the messages before that request.
+        session.receipt.take_answer(message.get(_TEST_REQ_ID) or "", session.fix.unsent_from)
+    elif message.msg_type == LOGOUT and is_too_low(message):
+        # A Logout for a low number proves that the store lacks messages which the client has.
+        session.receipt.is_owed = True

@@ -21,8 +21,9 @@ from replicated_exchange.gateway.dates import Dates
 from replicated_exchange.gateway.fix.deployment import Deployment, Process, alone
 from replicated_exchange.gateway.fix.faults.enabling import HAS_SPARE, members_problem
 from replicated_exchange.gateway.fix.faults.injector import FaultInjector
-from replicated_exchange.gateway.fix.order_entry import Backend, OrderEntry, Recorder
+from replicated_exchange.gateway.fix.order_entry import OrderEntry
 from replicated_exchange.gateway.fix.own_accounts import read_own_accounts
+from replicated_exchange.gateway.fix.parts import Backend, Recorder
 from replicated_exchange.gateway.fix.power_failures import close_folder, open_folder
 from replicated_exchange.gateway.fix.receipts import decoded, encoded
 from replicated_exchange.gateway.fix.session_layer.session import SessionState

@@ -31,7 +31,9 @@ from replicated_exchange.gateway.fix.client_session import (
 )
 from replicated_exchange.gateway.fix.connection import Connection
 from replicated_exchange.gateway.fix.inbox import Inbox
-from replicated_exchange.gateway.fix.order_entry import NOT_ENTERED, NOT_REACHED, REMOVED, Backend
+from replicated_exchange.gateway.fix.logons import NOT_REACHED
+from replicated_exchange.gateway.fix.order_entry import NOT_ENTERED, REMOVED
+from replicated_exchange.gateway.fix.parts import Backend
 from replicated_exchange.gateway.fix.session_layer.session import (
     Received,
     SessionState,
@@ -187,7 +189,7 @@ class Trading(Backend):
     # ---- sessions ----
 
     def open(self, session: ClientSession, *, is_reset: bool, now_ns: int) -> None:
-        """Ask the cluster to open the session of a valid Logon; decide_opening() follows. With
+        """Ask the cluster to open the session of a valid Logon; Logons.decide() follows. With
         `is_reset` or a pending reset, the cluster forgets the earlier MsgSeqNums."""
         if self._entry.outage.is_long:
             self._entry.act(session, session.fix.turn_away(NOT_REACHED), now_ns)
@@ -232,7 +234,7 @@ class Trading(Backend):
         elif kind == _TRADING_DAY_STARTED:
             self._entry.begin_trading_day(session, times.transact)
         elif kind == _SESSION_RESTORED:
-            self._entry.on_restore(session, wire.read(SessionRestored, event))
+            self._entry.logons.on_restore(session, wire.read(SessionRestored, event))
         elif kind == _SESSION_REMOVED and session.fix.state is SessionState.ACTIVE:
             session.is_open_in_cluster, session.cancels_on_disconnect = False, True
             self._entry.log_out(session, REMOVED, self._entry.clock_ns())

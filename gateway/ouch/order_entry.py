@@ -455,9 +455,7 @@ class OuchOrderEntry(BaseOrderEntry[OuchGatewaySettings]):
         return taken
 
     def on_invalid(self, number: int, problem: str) -> None:
-        # The command may not fit its class, but each one starts with its kind and its session.
-        _, name, *_ = self._queue.sent_command(number)
-        session = self.sessions.get(name)
+        session = self.sessions.get(wire.session_of(self._queue.sent_command(number)))
         if session is not None and session.connection is not None:
             session.connection.finish(INTERNAL_ERROR)
 

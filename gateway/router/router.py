@@ -18,6 +18,11 @@ from replicated_exchange.gateway.router.settings import RouterSettings, VenueSet
 from replicated_exchange.gateway.router.subscriptions import ALL
 from replicated_exchange.matching.types import Side
 from replicated_exchange.oms import wire
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from replicated_exchange.oms import answers
+
 from replicated_exchange.oms.commands import Command, CommandKind, FullReportVenue
 from replicated_exchange.oms.events import (
     ChildEnded,
@@ -28,7 +33,6 @@ from replicated_exchange.oms.events import (
 )
 from replicated_exchange.oms.events.routing import OF_THE_ROUTER
 from replicated_exchange.oms.events.table import decode
-from replicated_exchange.oms.queries import answers
 from replicated_exchange.protocols.fix import FixMessage
 
 REPORT_EVERY_NS: Final = 500 * 10**6

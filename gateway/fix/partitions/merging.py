@@ -15,8 +15,9 @@ from replicated_exchange.cluster.gaps import SHARD_NUMBERS
 from replicated_exchange.gateway.audience import Numbered, events_by_reader, owner_of
 from replicated_exchange.gateway.fix.client_session import ClientSession, Times
 from replicated_exchange.gateway.fix.drop_copy import DropCopy
-from replicated_exchange.gateway.fix.order_entry import Backend, OrderEntry
+from replicated_exchange.gateway.fix.order_entry import OrderEntry
 from replicated_exchange.gateway.fix.partitions.links import Link
+from replicated_exchange.gateway.fix.parts import Backend
 from replicated_exchange.gateway.fix.session_layer.store import (
     PROGRESS_FILE,
     ProgressFile,
@@ -200,7 +201,7 @@ class Merger:
         is_rescue = restored.is_rescue or (number != HOME and self.links[HOME].was_reached)
         # The session ignores a restore that is not later than its last one, of any partition.
         restored_s = max(restored.restored_s, store.numbering.restored_s + 1)
-        self._entry.on_restore(
+        self._entry.logons.on_restore(
             session, restored._replace(is_rescue=is_rescue, restored_s=restored_s)
         )
         store.append_mark(f"restored {number}", restored.restored_s)

@@ -43,12 +43,8 @@ from replicated_exchange.gateway.fix.client_session import (
 )
 from replicated_exchange.gateway.fix.connection import Connection
 from replicated_exchange.gateway.fix.inbox import Inbox
-from replicated_exchange.gateway.fix.order_entry import (
-    NOT_ENTERED,
-    NOT_REACHED,
-    Backend,
-    OrderEntry,
-)
+from replicated_exchange.gateway.fix.logons import NOT_REACHED
+from replicated_exchange.gateway.fix.order_entry import NOT_ENTERED, OrderEntry
 from replicated_exchange.gateway.fix.partitions import duplicates
 from replicated_exchange.gateway.fix.partitions.joins import (
     JOINS,
@@ -68,6 +64,7 @@ from replicated_exchange.gateway.fix.partitions.session import (
     note_numbers,
 )
 from replicated_exchange.gateway.fix.partitions.used_ids import ids_of
+from replicated_exchange.gateway.fix.parts import Backend
 from replicated_exchange.gateway.fix.session_layer.session import LOGOUT, Received, SessionState
 from replicated_exchange.gateway.fix.session_layer.store import SessionStore
 from replicated_exchange.gateway.fix.trading import Destination, Trading
@@ -640,7 +637,7 @@ class PartitionedTrading(Backend):
             # The number 0 makes the session request all messages behind the store's own mark: one
             # partition's highest number says nothing about the others.
             event = SessionOpened(int(EventKind.SESSION_OPENED), fix.peer, "", 0)
-            self._entry.accept_logon(
+            self._entry.logons.accept(
                 session, TimedEvent(self._entry.last_event_seq, event, ""), now_ns
             )
         for leg in session.legs if fix.state is SessionState.ACTIVE else ():

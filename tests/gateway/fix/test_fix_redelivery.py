@@ -171,7 +171,7 @@ async def test_reports_of_lost_events_are_not_sent(tmp_path):
     async with running(tmp_path, cluster) as gateway:
         kept = int(await miss_fills(gateway.address))
         restored = SessionRestored(EventKind.SESSION_RESTORED, "CLIENT1", True, kept, 10**13, 7, 0)
-        gateway._fix.on_restore(gateway._fix.sessions["CLIENT1"], restored)
+        gateway._fix.logons.on_restore(gateway._fix.sessions["CLIENT1"], restored)
         gateway._fix.abandon()
     async with running(tmp_path, cluster) as gateway:
         client = await ResettingClient("CLIENT1").log_on(gateway.address)
