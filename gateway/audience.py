@@ -7,6 +7,7 @@ from typing import TypeAlias, TypeVar
 
 from replicated_exchange.native.events import NumberedEvents
 from replicated_exchange.oms.events import Event
+from replicated_exchange.oms.events.table import owner_of
 from replicated_exchange.oms.events.users import ALL_WEB_SESSIONS
 from replicated_exchange.oms.state.users import web_session
 
@@ -14,13 +15,6 @@ Reader = TypeVar("Reader")
 
 Numbered: TypeAlias = Sequence[tuple[int, Event]]
 """(event_seq, event) in the order of the log."""
-
-
-def owner_of(event: Event) -> str:
-    """The session that an event belongs to. All kinds have it in the same place, so a gateway can
-    sort an event without converting it, even one that only a newer node knows."""
-    owner: str = event[1]
-    return owner
 
 
 class WithWebSessions(dict[str, list[Reader]]):

@@ -8,6 +8,30 @@ from __future__ import annotations
 from typing import NotRequired, TypeAlias, TypedDict
 
 
+class MarketDataStatus(TypedDict):
+    """The answer on /status. The nested objects hold counters by name."""
+
+    sequence: int
+    first_kept: int
+    missing: int
+    ready: bool
+    not_ready: str | None
+    system_event: str | None
+    ended: bool
+    silent_ms: int | None
+    orders: int
+    gaps: int
+    gaps_filled_messages: int
+    lost: int
+    requests: int
+    query_failures: int
+    candles_failed: str | None
+    lines: dict[str, dict[str, int]]
+    rerequests: dict[str, int]
+    glimpse: dict[str, int]
+    itch: dict[str, int | dict[str, int]]
+
+
 class TopOfBook(TypedDict):
     bid: str | None
     bidSize: int

@@ -1,7 +1,6 @@
 """The answers of all partitions to a query of oms/queries/catalog.py, in the form that one has."""
 
 from __future__ import annotations
-from replicated_exchange.oms.answers import AccountRow
 
 from collections.abc import Awaitable, Callable, Sequence
 from operator import itemgetter
@@ -68,7 +67,7 @@ async def _accounts(partitions: Partitions, query: _AnyQuery, *values: int | str
     first, page = await _of_first_there(partitions, query, *values)
     names = [row["account"] for row in page["accounts"]]
 
-    async def read(number: int) -> dict[str, AccountRow]:
+    async def read(number: int) -> dict[str, Any]:
         asked = number != first
         rows = (
             await partitions.ask(number, catalog.ACCOUNT_ROWS, *names)

@@ -3,18 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Container
-from operator import attrgetter
-from typing import Final
 
 from replicated_exchange.oms import wire
 from replicated_exchange.oms.accounts.limits import Scope
 from replicated_exchange.oms.events import Event, EventKind, LimitNeared, StatusSet
-from replicated_exchange.oms.events.table import EVENT_TYPES, decode
-
-_WITH_ACCOUNT: Final = frozenset(
-    kind for kind, row in EVENT_TYPES.items() if "account" in row.tuple_class._fields
-)
-_ACCOUNT: Final = attrgetter("account")
+from replicated_exchange.oms.events.table import account_in
 
 
 def is_in_scope(event: Event, accounts: Container[str]) -> bool:
@@ -28,4 +21,4 @@ def is_in_scope(event: Event, accounts: Container[str]) -> bool:
     if event[0] == EventKind.LIMIT_NEARED:
         near = wire.read(LimitNeared, event)
         return near.scope == Scope.ACCOUNT and near.name in accounts
-    return event[0] in _WITH_ACCOUNT and _ACCOUNT(decode(event)) in accounts
+    return account_in(event) in accounts

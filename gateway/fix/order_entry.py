@@ -38,7 +38,7 @@ from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.machine.folders import make_folder
 from replicated_exchange.cluster.server import bugs
 from replicated_exchange.gateway import grants
-from replicated_exchange.gateway.audience import Numbered, audience_of, events_by_reader, owner_of
+from replicated_exchange.gateway.audience import Numbered, audience_of, events_by_reader
 from replicated_exchange.gateway.control import Refused
 from replicated_exchange.gateway.fix.admission import ConnectionAdmission, Counters
 from replicated_exchange.gateway.fix.application.open_requests import (
@@ -105,6 +105,7 @@ from replicated_exchange.oms.commands import HOME
 from replicated_exchange.oms.events import (
     EventKind,
 )
+from replicated_exchange.oms.events.table import owner_of
 from replicated_exchange.protocols.fix import (
     NS_PER_SECOND,
     FixMessage,

@@ -5,7 +5,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.server import bugs
@@ -18,11 +18,6 @@ from replicated_exchange.gateway.router.settings import RouterSettings, VenueSet
 from replicated_exchange.gateway.router.subscriptions import ALL
 from replicated_exchange.matching.types import Side
 from replicated_exchange.oms import wire
-from typing import TYPE_CHECKING
-
-if TYPE_CHECKING:
-    from replicated_exchange.oms import answers
-
 from replicated_exchange.oms.commands import Command, CommandKind, FullReportVenue
 from replicated_exchange.oms.events import (
     ChildEnded,
@@ -34,6 +29,9 @@ from replicated_exchange.oms.events import (
 from replicated_exchange.oms.events.routing import OF_THE_ROUTER
 from replicated_exchange.oms.events.table import decode
 from replicated_exchange.protocols.fix import FixMessage
+
+if TYPE_CHECKING:
+    from replicated_exchange.oms import answers
 
 REPORT_EVERY_NS: Final = 500 * 10**6
 """Four signs of life fit into the time after which the state machine drops a venue's prices."""

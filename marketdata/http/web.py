@@ -17,6 +17,7 @@ from replicated_exchange.cluster.node.metrics import CONTENT_TYPE
 from replicated_exchange.cluster.server.http_library import web
 from replicated_exchange.cluster.server.http_server import in_turn
 from replicated_exchange.cluster.server.reader_share import ReaderShare
+from replicated_exchange.marketdata.answers import MarketDataStatus
 from replicated_exchange.marketdata.arrivals import ARRIVALS_MAX
 from replicated_exchange.marketdata.depth import InstrumentBook
 from replicated_exchange.marketdata.glimpse import GlimpseCounters
@@ -134,7 +135,7 @@ class Pages:
         for line in lines.values():
             del line["last_heard_ns"]  # a process-local clock
         silent_ns, not_ready = receiver.silent_ns(), live.not_ready()
-        status = {
+        status: MarketDataStatus = {
             "sequence": receiver.next_sequence_number - 1,
             "first_kept": live.first_kept,
             "missing": receiver.missing,

@@ -16,7 +16,7 @@ from __future__ import annotations
 import json
 from array import array
 from collections import defaultdict
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import astuple, dataclass, field
 from datetime import datetime, tzinfo
 from typing import Any, Final, NamedTuple, Protocol
@@ -62,7 +62,7 @@ class Feed(Protocol):
     @property
     def names(self) -> tuple[dict[int, bytes], dict[str, int]]: ...
     def messages(self, batch: AppliedBatch) -> Sequence[bytes]: ...
-    def snapshot(self) -> dict[str, Any]: ...
+    def snapshot(self) -> Mapping[str, object]: ...
     def restore(self, state: Any) -> None: ...
 
 

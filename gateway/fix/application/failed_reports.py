@@ -9,13 +9,13 @@ from __future__ import annotations
 from typing import Final
 
 from replicated_exchange.cluster.server import bugs
-from replicated_exchange.gateway.audience import owner_of
 from replicated_exchange.gateway.fix.application.dialects import Dialect
 from replicated_exchange.gateway.fix.application.open_requests import Notes
 from replicated_exchange.gateway.fix.application.report_templates import Reporter
 from replicated_exchange.gateway.fix.application.reports import ORDER_REPORTS
 from replicated_exchange.gateway.fix.application.texts import Message, news
 from replicated_exchange.oms.events import ORDER_FIELDS, Event
+from replicated_exchange.oms.events.table import owner_of
 from replicated_exchange.protocols.fix_validation import printable
 
 _HEADLINE: Final = "A report is missing because of an internal error"

@@ -16,12 +16,12 @@ from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.machine.timings import Timings
 from replicated_exchange.cluster.replication.traces import ClientTrace
 from replicated_exchange.cluster.server.tasks import Tasks
-from replicated_exchange.gateway.audience import owner_of
 from replicated_exchange.gateway.fix.session_layer.store import ProgressFile
 from replicated_exchange.gateway.order_entry import PastEvent
 from replicated_exchange.gateway.outage import OutageMonitor
 from replicated_exchange.gateway.partition_cache import Placement
 from replicated_exchange.oms.commands import HOME
+from replicated_exchange.oms.events.table import owner_of
 
 _START_S: Final = 3.0
 """After this time a gateway that starts serves the partitions that it has reached."""

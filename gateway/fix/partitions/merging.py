@@ -12,7 +12,7 @@ from typing import Final, Protocol, final
 
 from replicated_exchange.cluster.client import EventBatch
 from replicated_exchange.cluster.gaps import SHARD_NUMBERS
-from replicated_exchange.gateway.audience import Numbered, events_by_reader, owner_of
+from replicated_exchange.gateway.audience import Numbered, events_by_reader
 from replicated_exchange.gateway.fix.client_session import ClientSession, Times
 from replicated_exchange.gateway.fix.drop_copy import DropCopy
 from replicated_exchange.gateway.fix.order_entry import OrderEntry
@@ -36,7 +36,7 @@ from replicated_exchange.oms.events import (
     SessionRestored,
     StatusSet,
 )
-from replicated_exchange.oms.events.table import decode
+from replicated_exchange.oms.events.table import decode, owner_of
 from replicated_exchange.protocols.fix import NS_PER_SECOND, parse_utc_timestamp
 
 _OF_CALLS: Final = EventKind.ACCOUNT_CALLED, EventKind.CALL_ENDED
