@@ -27,6 +27,7 @@ from replicated_exchange.gateway.fix.client_session import ClientSession, TimedE
 from replicated_exchange.gateway.fix.connection import Connection
 from replicated_exchange.gateway.fix.drop_copy_accounts import is_in_scope
 from replicated_exchange.gateway.fix.inbox import Inbox
+from replicated_exchange.gateway.fix.order_entry import OrderEntry
 from replicated_exchange.gateway.fix.parts import Backend
 from replicated_exchange.gateway.fix.session_layer.session import Received
 from replicated_exchange.gateway.fix.session_layer.settings import FixSessionSettings
@@ -92,6 +93,7 @@ class DropCopy(Backend):
     """The backend of drop copy sessions. They submit no commands."""
 
     reporter = staticmethod(copied_message)
+    _entry: OrderEntry
 
     def owners(self, client: FixSessionSettings) -> tuple[str, ...]:
         """The trading sessions that it watches."""

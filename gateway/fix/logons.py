@@ -14,7 +14,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from replicated_exchange.gateway.fix.admission import log_logon
 from replicated_exchange.gateway.fix.application.texts import Facts, reject_text
@@ -23,6 +23,7 @@ from replicated_exchange.gateway.fix.client_session import (
     TimedEvent,
     Times,
 )
+from replicated_exchange.gateway.fix.parts import Gateway
 from replicated_exchange.gateway.fix.redelivery import Redeliveries, Redelivery
 from replicated_exchange.gateway.fix.restores import (
     FOLDER_IS_LOST,
@@ -54,9 +55,6 @@ from replicated_exchange.protocols.fix import (
     format_utc_timestamp,
 )
 
-if TYPE_CHECKING:
-    from replicated_exchange.gateway.fix.order_entry import OrderEntry
-
 NOT_REACHED: Final = "the exchange is unavailable"
 """The logged reason for disconnecting a client whose Logon the cluster does not answer."""
 
@@ -70,7 +68,7 @@ _CANCEL_ON_DISCONNECT: Final = 8013
 class Logons:
     """The Logons of one gateway. The state of each one is in its ClientSession."""
 
-    def __init__(self, entry: OrderEntry) -> None:
+    def __init__(self, entry: Gateway) -> None:
         self._entry = entry
         self._redeliveries = Redeliveries(entry.clock_ns)
 

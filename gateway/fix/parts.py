@@ -7,12 +7,13 @@ gateway with a spare puts a Recorder there. gateway/README.md lists the combinat
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
-from collections.abc import Collection
+from collections.abc import Callable, Collection
 from operator import attrgetter
 from pathlib import Path
-from typing import TYPE_CHECKING, Final, Protocol
+from typing import Final, Protocol
 
 from replicated_exchange.cluster.client import COMMANDS_PER_FRAME, ClusterClient
+from replicated_exchange.gateway.fix.admission import Counters
 from replicated_exchange.gateway.fix.application.report_templates import Reporter
 from replicated_exchange.gateway.fix.application.reports import application_message
 from replicated_exchange.gateway.fix.application.requests import (
@@ -25,15 +26,22 @@ from replicated_exchange.gateway.fix.client_session import (
 )
 from replicated_exchange.gateway.fix.connection import Connection, Output
 from replicated_exchange.gateway.fix.inbox import Inbox
+from replicated_exchange.gateway.fix.receipts import ReceiptFile
+from replicated_exchange.gateway.fix.session_layer.session import Event as SessionEvent
 from replicated_exchange.gateway.fix.session_layer.session import (
     Received,
 )
 from replicated_exchange.gateway.fix.session_layer.settings import (
+    FixGatewaySettings,
     FixSessionSettings,
 )
 from replicated_exchange.gateway.fix.session_layer.store import (
+    ProgressFile,
     SessionStore,
 )
+from replicated_exchange.gateway.fix.turns import Turns
+from replicated_exchange.gateway.outage import OutageMonitor
+from replicated_exchange.gateway.read_ahead import ReadAhead
 from replicated_exchange.gateway.session_facts import FaultFacts, FixSessionFacts
 from replicated_exchange.oms.events import (
     Event,
@@ -42,10 +50,37 @@ from replicated_exchange.protocols.fix import (
     FixMessage,
 )
 
-if TYPE_CHECKING:
-    from replicated_exchange.gateway.fix.order_entry import OrderEntry
-
 _HELD: Final = attrgetter("held")
+
+
+class Gateway(Protocol):
+    """The part of OrderEntry that Backend and Logons use. They cannot import it, because it
+    imports them."""
+
+    settings: FixGatewaySettings
+    clock_ns: Callable[[], int]
+    counters: Counters
+    turns: Turns[ClientSession]
+
+    queue: ClusterClient
+    outage: OutageMonitor
+    read_ahead: ReadAhead
+    waiting: dict[ClientSession, None]
+
+    last_event_seq: int
+    progress: ProgressFile
+    receipts: ReceiptFile
+    has_lost_power: bool
+
+    backend: Backend
+    faults: Faults | None
+    front: Front
+    send: Send
+
+    def act(self, session: ClientSession, event: SessionEvent | None, now_ns: int) -> None: ...
+    def flush(self, session: ClientSession, now_ns: int) -> None: ...
+    def log_out(self, session: ClientSession, text: str, now_ns: int) -> None: ...
+    def connection_failed(self, connection: Connection, error: Exception) -> None: ...
 
 
 class Backend(ABC):
@@ -58,7 +93,7 @@ class Backend(ABC):
     """Whether the twin of Connection.data_received may submit requests in its place."""
     has_one_log = True
 
-    def __init__(self, entry: OrderEntry) -> None:
+    def __init__(self, entry: Gateway) -> None:
         self._entry = entry
 
     def owners(self, client: FixSessionSettings) -> tuple[str, ...]:

@@ -32,7 +32,7 @@ from replicated_exchange.gateway.fix.client_session import (
 from replicated_exchange.gateway.fix.connection import Connection
 from replicated_exchange.gateway.fix.inbox import Inbox
 from replicated_exchange.gateway.fix.logons import NOT_REACHED
-from replicated_exchange.gateway.fix.order_entry import NOT_ENTERED, REMOVED
+from replicated_exchange.gateway.fix.order_entry import NOT_ENTERED, REMOVED, OrderEntry
 from replicated_exchange.gateway.fix.parts import Backend
 from replicated_exchange.gateway.fix.session_layer.session import (
     Received,
@@ -88,6 +88,7 @@ class Trading(Backend):
     """Sessions that trade at one log."""
 
     core_reads = True
+    _entry: OrderEntry
 
     @property
     def queue_capacity(self) -> int:

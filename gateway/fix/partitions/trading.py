@@ -121,6 +121,7 @@ class PartitionedTrading(Backend):
 
     session_class = PartitionedSession
     has_one_log = False
+    _entry: OrderEntry
 
     def __init__(self, entry: OrderEntry) -> None:
         super().__init__(entry)
