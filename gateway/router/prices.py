@@ -21,10 +21,10 @@ from replicated_exchange.gateway.router.venue_book import (
     entries_of,
 )
 from replicated_exchange.matching.types import BUY, is_within
+from replicated_exchange.oms.commands import QUOTES_TOGETHER, VENUE_LEVELS
 from replicated_exchange.oms.price import format_price
 from replicated_exchange.oms.state.reference_data import HIGHEST_STOCK_LOCATE, is_symbol
 from replicated_exchange.oms.state.routing import Levels
-from replicated_exchange.oms.submissions import QUOTES_TOGETHER, VENUE_LEVELS
 from replicated_exchange.protocols.fix import FixMessage, parse_quantity
 from replicated_exchange.protocols.fix_validation import printable
 

@@ -11,7 +11,7 @@ from typing import Final, NamedTuple
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.gateway.router.initiator import Initiator
 from replicated_exchange.gateway.router.venue_book import BID, OFFER
-from replicated_exchange.oms.submissions import VENUE_LEVELS
+from replicated_exchange.oms.commands import VENUE_LEVELS
 from replicated_exchange.protocols.fix import FixMessage
 from replicated_exchange.protocols.fix_validation import printable
 

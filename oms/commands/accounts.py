@@ -33,9 +33,8 @@ class SetAccountTypes(NamedTuple):
 @named_tuple
 class AdjustCash(Fields):
     """Operator command: a deposit, or a withdrawal if the amount is negative. A withdrawal must
-    leave the cash that open orders and positions need. It may end with a `reference`, which is
-    booked once and becomes the note, and with `force` for an amount above the limit. Answered by
-    CashAdjusted or CommandRefused."""
+    leave the cash that open orders and positions need. Answered by CashAdjusted or
+    CommandRefused."""
 
     kind: int
     account: str
@@ -44,7 +43,8 @@ class AdjustCash(Fields):
 
 @named_tuple
 class FullAdjustCash(AdjustCash):
-    """AdjustCash with the fields that a sender may leave out."""
+    """A `reference` is booked once, and becomes the note. An amount above the limit of payments
+    needs `force`."""
 
     reference: str = ""
     force: bool = False
@@ -54,9 +54,7 @@ class FullAdjustCash(AdjustCash):
 class AdjustPositions(Fields):
     """Operator command: transfer shares in, or out if negative, in rows of (account, symbol,
     quantity, cost). Cash is unchanged. Answered by PositionsAdjusted or CommandRefused; one invalid
-    row rejects all rows. It may end with a `reference` as AdjustCash. The commands of one file then
-    end with the number of their `part`, from 0 on, and with a digest of the `whole` file. Last
-    comes `force`, for a row above the limit of payments, or a short position without cover."""
+    row rejects all rows."""
 
     kind: int
     positions: tuple[tuple[str, str, int, int], ...]
@@ -64,7 +62,9 @@ class AdjustPositions(Fields):
 
 @named_tuple
 class FullAdjustPositions(AdjustPositions):
-    """AdjustPositions with the fields that a sender may leave out."""
+    """`reference` is as in FullAdjustCash. The commands of one file have the number of their
+    `part`, from 0 on, and a digest of the `whole` file. A row above the limit of payments, or a
+    short position without cover, needs `force`."""
 
     reference: str = ""
     part: int = 0
@@ -104,7 +104,7 @@ class QueryAccount(Fields):
 
 @named_tuple
 class FullQueryAccount(QueryAccount):
-    """QueryAccount with the fields that a sender may leave out."""
+    """`account` is another account for which the session trades; "" is its own."""
 
     account: str = ""
 
@@ -123,7 +123,7 @@ class QueryPositions(Fields):
 
 @named_tuple
 class FullQueryPositions(QueryPositions):
-    """QueryPositions with the fields that a sender may leave out."""
+    """`account` is another account for which the session trades; "" is its own."""
 
     account: str = ""
 

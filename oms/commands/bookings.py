@@ -12,8 +12,8 @@ from replicated_exchange.oms.named_tuples import Fields, named_tuple
 @named_tuple
 class TransferAssets(Fields):
     """Operator command: move an `amount` of cash, or else `quantity` shares of `symbol`, to another
-    account. The source must be able to withdraw them. It may end with a `reference` and `force`,
-    as AdjustCash. Answered by two AccountBooked or CommandRefused."""
+    account. The source must be able to withdraw them. Answered by two AccountBooked or
+    CommandRefused."""
 
     kind: int
     source: str
@@ -26,7 +26,7 @@ class TransferAssets(Fields):
 
 @named_tuple
 class FullTransferAssets(TransferAssets):
-    """TransferAssets with the fields that a sender may leave out."""
+    """`reference` and `force` are as in FullAdjustCash."""
 
     reference: str = ""
     force: bool = False
@@ -46,8 +46,8 @@ class ReverseBooking(NamedTuple):
 class BookAgain(Fields):
     """Operator command: book the `payments` that a restore, a rescue or a promotion has lost, each
     once and whatever the account can afford. They are rows of LostPayment
-    (oms/operators/lost_payments.py). The lost events in `left_out` are never repeated. It may end
-    with `cancels`, which are rows of LostCancel. Answered by AccountBooked or CommandRefused."""
+    (oms/operators/lost_payments.py). The lost events in `left_out` are never repeated. Answered by
+    AccountBooked or CommandRefused."""
 
     kind: int
     payments: tuple[tuple[int, int, int, str, int, str, int, int, str, int, str, str], ...]
@@ -56,7 +56,7 @@ class BookAgain(Fields):
 
 @named_tuple
 class FullBookAgain(BookAgain):
-    """BookAgain with the fields that a sender may leave out."""
+    """`cancels` are rows of LostCancel (oms/operators/lost_cancels.py)."""
 
     cancels: tuple[tuple[int, int, str, str, int], ...] = ()
 

@@ -3,9 +3,12 @@
 from __future__ import annotations
 
 from typing import (
+    Annotated,
     NamedTuple,
+    TypeAlias,
 )
 
+from replicated_exchange.oms.commands.bounds import RowsOf
 from replicated_exchange.oms.named_tuples import Fields, named_tuple
 
 
@@ -43,6 +46,11 @@ class ExecutedSide(NamedTuple):
     fee: int = 0  # entries of rules 4 have none
 
 
+_Side: TypeAlias = tuple[
+    int, str, str, int, str, str, int, int, int, int, int, int, int, int, int, int, int, int, int
+]
+
+
 class EarlierTrade(NamedTuple):
     """A trade that stands, for BustTrades. A close or a mark may return to its price."""
 
@@ -56,29 +64,22 @@ class EarlierTrade(NamedTuple):
 
 @named_tuple
 class BustTrades(Fields):
-    """Operator command: void recent or unsettled trades, which the state may no
-    longer hold. Each trade is answered as for BustTrade.
+    """Operator command: void recent or unsettled trades, which the state may no longer hold. Each
+    trade is answered as for BustTrade.
 
     `sides` holds two ExecutedSide tuples per trade. `prices` corrects the day's statistics:
     (symbol, last match number counted, number of trades remaining up to it, and their first,
-    highest, lowest and last price). The command may end with a tuple of EarlierTrade tuples: the
-    last trades of these instruments before each close and start of market hours, and until now.
-    """
+    highest, lowest and last price)."""
 
     kind: int
-    sides: tuple[
-        tuple[
-            int, str, str, int, str, str,
-            int, int, int, int, int, int, int, int, int, int, int, int, int,
-        ],
-        ...,
-    ]  # fmt: skip
+    sides: Annotated[tuple[_Side, ...], RowsOf(ExecutedSide)]
     prices: tuple[tuple[str, int, int, int, int, int, int], ...]
     reason: str
 
 
 @named_tuple
 class FullBustTrades(BustTrades):
-    """BustTrades with the fields that a sender may leave out."""
+    """`earlier` has EarlierTrade tuples: the last trades of these instruments before each close and
+    start of market hours, and until now."""
 
     earlier: tuple[tuple[str, int, int, int, str, str], ...] = ()

@@ -6,8 +6,11 @@ Dates are YYYYMMDD. A command with a `reference` is booked only once.
 from __future__ import annotations
 
 from typing import (
+    Annotated,
     NamedTuple,
 )
+
+from replicated_exchange.oms.commands.bounds import AtMost
 
 
 class Settle(NamedTuple):
@@ -107,7 +110,7 @@ class NoteClearing(NamedTuple):
 
     kind: int
     subject: str
-    text: tuple[str]
+    text: tuple[Annotated[str, AtMost(60_000)]]
     account: str = ""
     asset: str = ""
     amount: int = 0

@@ -28,9 +28,8 @@ class AddTeams(NamedTuple):
 @named_tuple
 class ChangeRound(Fields):
     """Operator command: end a round of the competition, keep its ranking, and halt the teams. With
-    `starts_next`, book each team to `cash` and `shares`, and let it trade again. A further
-    field may give the duration of that round in seconds. Answered by StatusSet and bookings, or by
-    CommandRefused."""
+    `starts_next`, book each team to `cash` and `shares`, and let it trade again. Answered by
+    StatusSet and bookings, or by CommandRefused."""
 
     kind: int
     round: int
@@ -41,7 +40,7 @@ class ChangeRound(Fields):
 
 @named_tuple
 class FullChangeRound(ChangeRound):
-    """ChangeRound with the fields that a sender may leave out."""
+    """`duration_s` is the timer of the round that starts; 0 is none."""
 
     duration_s: int = 0
 

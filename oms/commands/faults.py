@@ -6,6 +6,7 @@ from typing import (
     NamedTuple,
 )
 
+from replicated_exchange.oms.commands.bounds import TermValues
 from replicated_exchange.oms.named_tuples import Fields, named_tuple
 
 
@@ -57,7 +58,7 @@ class EnterFilledOrder(Fields):
 
 @named_tuple
 class FullEnterFilledOrder(EnterFilledOrder):
-    """EnterFilledOrder with the fields that a sender may leave out."""
+    """`terms` and `memo` are as in FullEnterOrder."""
 
-    terms: tuple[int, ...] | None = None
+    terms: TermValues | None = None
     memo: bytes = b""

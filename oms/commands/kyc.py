@@ -12,10 +12,7 @@ from replicated_exchange.oms.named_tuples import Fields, named_tuple
 @named_tuple
 class SetKycStates(Fields):
     """Operator command: set the KYC states of accounts. `rows` are (account, KycState). A stricter
-    state cancels the open orders. Answered by a KycStateSet for each, or by CommandRefused.
-
-    It may end with the `last_finding` that the sender has read for each row. If one of them is
-    outdated, only a review can be started."""
+    state cancels the open orders. Answered by a KycStateSet for each, or by CommandRefused."""
 
     kind: int
     rows: tuple[tuple[str, int], ...]
@@ -23,7 +20,8 @@ class SetKycStates(Fields):
 
 @named_tuple
 class FullSetKycStates(SetKycStates):
-    """SetKycStates with the fields that a sender may leave out."""
+    """`last_findings` has the last finding that the sender has read for each row. If one of them is
+    outdated, only a review can be started."""
 
     last_findings: tuple[str, ...] = ()
 

@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 from typing import (
+    Annotated,
     NamedTuple,
 )
 
+from replicated_exchange.oms.commands.bounds import AtMost, TermValues
 from replicated_exchange.oms.named_tuples import Fields, named_tuple
 
 
@@ -29,24 +31,23 @@ class EnterLinkedOrders(Fields):
     """Enter all orders of a bracket, an OCO or an OTO, or none. `legs` are Leg tuples in the order
     that oms.linked_orders.OrderClass gives. Uses up all their names. Answered by an OrderAccepted
     for each and the resulting events, or by an OrderRejected for each. `is_late` is as in
-    ChangeOrder.
-
-    May end with `is_reported`. If that is true, the command also uses up `list_id`, and a
-    ListReported precedes the first event of the list and follows its last one.
-    """
+    ChangeOrder."""
 
     kind: int
     session: str
     msg_seq_num: int
     list_id: str
     order_class: int
-    legs: tuple[tuple[str, str, str, int, int, int, int, int, tuple[int, ...], bytes], ...]
+    legs: Annotated[
+        tuple[tuple[str, str, str, int, int, int, int, int, TermValues, bytes], ...], AtMost(3)
+    ]
     is_late: int
 
 
 @named_tuple
 class FullEnterLinkedOrders(EnterLinkedOrders):
-    """EnterLinkedOrders with the fields that a sender may leave out."""
+    """With `is_reported`, the command also uses up `list_id`, and a ListReported precedes the first
+    event of the list and follows its last one."""
 
     is_reported: bool = False
 

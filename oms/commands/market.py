@@ -53,15 +53,15 @@ class ResumeTrading(NamedTuple):
 
 @named_tuple
 class EndDay(Fields):
-    """Operator command: close every instrument and cancel the day orders. It may end with
-    `ended_ns`, the time at which another partition has taken it. That end happens only once."""
+    """Operator command: close every instrument and cancel the day orders."""
 
     kind: int
 
 
 @named_tuple
 class FullEndDay(EndDay):
-    """EndDay with the fields that a sender may leave out."""
+    """`ended_ns` is the time at which another partition has taken the command. That end happens
+    only once."""
 
     ended_ns: int = 0
 

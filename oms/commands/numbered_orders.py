@@ -13,10 +13,12 @@ the RejectReason for a request that the gateway cannot express; `found` is the o
 from __future__ import annotations
 
 from typing import (
+    Annotated,
     Final,
     NamedTuple,
 )
 
+from replicated_exchange.oms.commands.bounds import MOST_TERMS, AtMost, TermValues
 from replicated_exchange.oms.named_tuples import Fields, named_tuple
 
 CHANNEL_BITS: Final = 8
@@ -61,9 +63,9 @@ class EnterNumberedOrder(Fields):
 
 @named_tuple
 class FullEnterNumberedOrder(EnterNumberedOrder):
-    """EnterNumberedOrder with the fields that a sender may leave out."""
+    """`terms` are the values of a Terms (oms/terms.py); a plain order has none."""
 
-    terms: tuple[int, ...] = ()
+    terms: TermValues = ()
 
 
 @named_tuple
@@ -101,9 +103,9 @@ class ReplaceNumberedOrder(Fields):
 
 @named_tuple
 class FullReplaceNumberedOrder(ReplaceNumberedOrder):
-    """ReplaceNumberedOrder with the fields that a sender may leave out."""
+    """`terms` are the changed terms, followed by the new side. None leaves a value unchanged."""
 
-    terms: tuple[int | None, ...] = ()
+    terms: Annotated[tuple[int | None, ...], AtMost(MOST_TERMS + 1)] = ()
 
 
 class ReduceNumberedOrder(NamedTuple):

@@ -3,18 +3,19 @@
 from __future__ import annotations
 
 from typing import (
+    Annotated,
     Final,
     NamedTuple,
     TypeAlias,
 )
 
+from replicated_exchange.oms.commands.bounds import MOST_TERMS, AtMost, TermValues
 from replicated_exchange.oms.named_tuples import Fields, named_tuple
 
 
 @named_tuple
 class EnterOrder(Fields):
-    """Enter an order. May end with terms (or None), and then a memo (oms/attribution.py). Answered
-    by OrderAccepted and the resulting events, or by OrderRejected."""
+    """Enter an order. Answered by OrderAccepted and the resulting events, or by OrderRejected."""
 
     kind: int
     session: str
@@ -31,9 +32,10 @@ class EnterOrder(Fields):
 
 @named_tuple
 class FullEnterOrder(EnterOrder):
-    """EnterOrder with the fields that a sender may leave out."""
+    """`terms` are the values of a Terms (oms/terms.py); a plain order has None. `memo` is that of
+    oms/attribution.py."""
 
-    terms: tuple[int, ...] | None = None
+    terms: TermValues | None = None
     memo: bytes = b""
 
 
@@ -52,7 +54,7 @@ class EnterNotionalOrder(NamedTuple):
     time_in_force: int
     notional: int
     price: int
-    terms: tuple[int, ...] | None
+    terms: TermValues | None
     memo: bytes
     is_late: int
 
@@ -62,12 +64,8 @@ class ReplaceOrder(Fields):
     """Change the price or quantity of an open order. `quantity` is the new total, including
     executed shares. Only a pure quantity decrease keeps priority.
 
-    May end with terms, which replace the order's terms. Without them (or with None), a pegged order
-    also keeps its limit if `price` is 0. An `order_id`, a memo and an account may follow, as in
-    CancelOrder.
     Symbol, side, type and time in force must be the order's, or the last SAME_TIME_IN_FORCE.
-    Answered by OrderReplaced and the resulting events, or by CancelRejected.
-    """
+    Answered by OrderReplaced and the resulting events, or by CancelRejected."""
 
     kind: int
     session: str
@@ -84,9 +82,10 @@ class ReplaceOrder(Fields):
 
 @named_tuple
 class FullReplaceOrder(ReplaceOrder):
-    """ReplaceOrder with the fields that a sender may leave out."""
+    """`terms` replace the order's terms. With None, a pegged order also keeps its limit if `price`
+    is 0. The other fields are as in FullCancelOrder."""
 
-    terms: tuple[int, ...] | None = None
+    terms: TermValues | None = None
     order_id: str = ""
     memo: bytes = b""
     account: str = ""
@@ -106,10 +105,7 @@ ReplaceByLateOrder: TypeAlias = ReplaceOrder
 
 @named_tuple
 class CancelOrder(Fields):
-    """Cancel the remainder of an order. May end with the `order_id` that the client specified; the
-    cancel is rejected if it identifies another order. A memo (oms/attribution.py) may follow, and
-    then the account that the client specified, which a session with several accounts must have
-    right. Answered by OrderCanceled or CancelRejected, which repeat the memo."""
+    """Cancel the remainder of an order. Answered by OrderCanceled or CancelRejected."""
 
     kind: int
     session: str
@@ -122,7 +118,9 @@ class CancelOrder(Fields):
 
 @named_tuple
 class FullCancelOrder(CancelOrder):
-    """CancelOrder with the fields that a sender may leave out."""
+    """`order_id` is the one that the client specified; the cancel is rejected if it identifies
+    another order. `memo` is that of oms/attribution.py, and the answer repeats it. `account` is the
+    one that the client specified, which a session with several accounts must have right."""
 
     order_id: str = ""
     memo: bytes = b""
@@ -133,7 +131,7 @@ class FullCancelOrder(CancelOrder):
 class CancelOrders(Fields):
     """Cancel the session's open orders that match all filters (FIX OrderMassCancelRequest). Uses up
     `cl_ord_id`. Answered by OrdersCanceled, and an OrderCanceled for each order under its own
-    ClOrdID, in entry order. May end with an account, whose orders alone are canceled."""
+    ClOrdID, in entry order."""
 
     kind: int
     session: str
@@ -145,7 +143,7 @@ class CancelOrders(Fields):
 
 @named_tuple
 class FullCancelOrders(CancelOrders):
-    """CancelOrders with the fields that a sender may leave out."""
+    """With an `account`, only its orders are canceled."""
 
     account: str = ""
 
@@ -184,7 +182,7 @@ class ChangeOrder(NamedTuple):
     quantity: int | None
     price: int | None
     time_in_force: int | None
-    terms: tuple[int | None, ...]
+    terms: Annotated[tuple[int | None, ...], AtMost(MOST_TERMS)]
     memo: bytes
     is_late: int
 
@@ -200,8 +198,7 @@ class ClosePosition(Fields):
 
     `side` 0 is the side that reduces the position. With `quantity` 0 the order is for `percent` of
     the position, in billionths of a percent, rounded down to round lots. `is_late` is as in
-    ChangeOrder. May end with a memo, as EnterOrder does.
-    """
+    ChangeOrder."""
 
     kind: int
     session: str
@@ -217,6 +214,6 @@ class ClosePosition(Fields):
 
 @named_tuple
 class FullClosePosition(ClosePosition):
-    """ClosePosition with the fields that a sender may leave out."""
+    """`memo` is as in FullEnterOrder."""
 
     memo: bytes = b""

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
-from typing import Final, NamedTuple
+from typing import Annotated, Final, NamedTuple
+
+from replicated_exchange.oms.commands.bounds import AtMost
 
 PARTITIONS_MAX: Final = 8
 HOME: Final = 0
@@ -33,7 +35,7 @@ class TakeMessages(NamedTuple):
     known_since_ns: int
     after: int
     is_last: bool
-    messages: tuple[tuple[int, int, str, bytes], ...]
+    messages: tuple[tuple[int, int, str, Annotated[bytes, AtMost(1 << 22)]], ...]
 
 
 class CatchUp(NamedTuple):

@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 from typing import (
+    Annotated,
     NamedTuple,
 )
 
+from replicated_exchange.oms.commands.bounds import AtMost
 from replicated_exchange.oms.named_tuples import Fields, named_tuple
 
 
@@ -25,8 +27,7 @@ class QueryOrder(NamedTuple):
 class QueryOrders(Fields):
     """Ask for a page of the session's open orders that match all filters, by order_id (FIX
     OrderMassStatusRequest). Answered by an OrderListed per order, at most
-    oms.state.work.ORDERS_PER_PAGE. The next page starts after the last order_id. May end with an
-    account, whose orders alone are listed."""
+    oms.state.work.ORDERS_PER_PAGE. The next page starts after the last order_id."""
 
     kind: int
     session: str
@@ -39,7 +40,7 @@ class QueryOrders(Fields):
 
 @named_tuple
 class FullQueryOrders(QueryOrders):
-    """QueryOrders with the fields that a sender may leave out."""
+    """With an `account`, only its orders are listed."""
 
     account: str = ""
 
@@ -56,7 +57,7 @@ class QueryAccountOrders(NamedTuple):
     request_id: str
     of_session: str
     after_order_id: int
-    order_ids: tuple[int, ...]
+    order_ids: Annotated[tuple[int, ...], AtMost(1_024)]
 
 
 class QueryInstruments(NamedTuple):

@@ -28,10 +28,7 @@ class AddReferenceData(Fields):
     """Operator command: add instruments, accounts and sessions. A new instrument is closed until
     the schedule or an operator opens it.
 
-    The tuples are those of oms.state.reference_data; an instrument has no stock_locate. The command
-    may end with `funds`: rows of (account, type, initial cash), used if the ledger is enabled.
-    Without them, new accounts are house accounts without cash.
-    """
+    The tuples are those of oms.state.reference_data; an instrument has no stock_locate."""
 
     kind: int
     instruments: tuple[tuple[str, int, int, int, int, int], ...]
@@ -41,7 +38,8 @@ class AddReferenceData(Fields):
 
 @named_tuple
 class FullAddReferenceData(AddReferenceData):
-    """AddReferenceData with the fields that a sender may leave out."""
+    """`funds` are rows of (account, type, initial cash), which are used if the ledger is enabled.
+    Without them, new accounts are house accounts without cash."""
 
     funds: tuple[tuple[str, int, int], ...] = ()
 

@@ -3,20 +3,28 @@
 from __future__ import annotations
 
 from typing import (
+    Annotated,
+    Final,
     NamedTuple,
+    TypeAlias,
 )
 
+from replicated_exchange.oms.commands.bounds import AtMost
 from replicated_exchange.oms.named_tuples import Fields, named_tuple
+
+QUOTES_TOGETHER: Final = 200
+"""The most instruments in one ReportVenue."""
+VENUE_LEVELS: Final = 10
+"""The most prices that the state has of one side of an instrument at a venue."""
+
+_DeeperLevels: TypeAlias = Annotated[tuple[tuple[int, int], ...], AtMost(VENUE_LEVELS - 1)]
 
 
 @named_tuple
 class SetRouting(Fields):
     """Operator command: replace the settings of routing. `venues` are rows of a name and the Rate
     of the venue's fee; without any, routing is off. `protects` forbids trades at a worse price than
-    a venue's. A child is overdue after `answer_ms`. Answered by RoutingSet or CommandRefused.
-
-    A further field may have rows of a symbol and the fewest shares that are protected in it. The
-    symbol "" stands for all other instruments."""
+    a venue's. A child is overdue after `answer_ms`. Answered by RoutingSet or CommandRefused."""
 
     kind: int
     protects: bool
@@ -26,7 +34,8 @@ class SetRouting(Fields):
 
 @named_tuple
 class FullSetRouting(SetRouting):
-    """SetRouting with the fields that a sender may leave out."""
+    """`round_lots` are rows of a symbol and the fewest shares that are protected in it. The symbol
+    "" stands for all other instruments."""
 
     round_lots: tuple[tuple[str, int], ...] = ()
 
@@ -46,33 +55,30 @@ class ResolveChild(NamedTuple):
 class ReportVenue(Fields):
     """The router's sign of life for a venue, with the best prices that have changed: rows of
     (symbol, bid, its shares, offer, its shares). Without `is_up`, all its prices are void.
-    `session` is OF_THE_ROUTER. It has no answer.
-
-    It may end with `depth`: rows of (symbol, bids, offers) with the levels behind those best
-    prices, each as (price, shares), and the best first."""
+    `session` is OF_THE_ROUTER. It has no answer."""
 
     kind: int
     session: str
     venue: str
     is_up: bool
     latency_us: int
-    quotes: tuple[tuple[str, int, int, int, int], ...]
+    quotes: Annotated[tuple[tuple[str, int, int, int, int], ...], AtMost(QUOTES_TOGETHER)]
 
 
 @named_tuple
 class FullReportVenue(ReportVenue):
-    """ReportVenue with the fields that a sender may leave out."""
+    """`depth` has rows of (symbol, bids, offers) with the levels behind the best prices, each as
+    (price, shares), and the best first."""
 
-    depth: tuple[tuple[str, tuple[tuple[int, int], ...], tuple[tuple[int, int], ...]], ...] = ()
+    depth: Annotated[
+        tuple[tuple[str, _DeeperLevels, _DeeperLevels], ...], AtMost(QUOTES_TOGETHER)
+    ] = ()
 
 
 @named_tuple
 class FillChild(Fields):
     """A venue has reported a fill. Answered by OrderExecutedAway and the resulting events, or by
-    VenueReportRefused. Ignored if the child already has a fill with this `exec_id`.
-
-    The command may end with the venue's CumQty(14), by which a repeated fill is also recognized
-    under another `exec_id`, and with a text that says why the router cannot read the report."""
+    VenueReportRefused. Ignored if the child already has a fill with this `exec_id`."""
 
     kind: int
     session: str
@@ -85,7 +91,8 @@ class FillChild(Fields):
 
 @named_tuple
 class FullFillChild(FillChild):
-    """FillChild with the fields that a sender may leave out."""
+    """`cum_qty` is the venue's CumQty(14), by which a repeated fill is also recognized under
+    another `exec_id`. `problem` says why the router cannot read the report."""
 
     cum_qty: int | None = None
     problem: str = ""

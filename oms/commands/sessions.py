@@ -11,8 +11,7 @@ from replicated_exchange.oms.named_tuples import Fields, named_tuple
 
 @named_tuple
 class OpenSession(Fields):
-    """A client has logged on. `reset` restarts message numbers at 1 (FIX 141=Y). May end with the
-    client's address, which SessionOpened repeats."""
+    """A client has logged on. `reset` restarts message numbers at 1 (FIX 141=Y)."""
 
     kind: int
     session: str
@@ -23,7 +22,7 @@ class OpenSession(Fields):
 
 @named_tuple
 class FullOpenSession(OpenSession):
-    """OpenSession with the fields that a sender may leave out."""
+    """`address` is the client's address, which SessionOpened repeats."""
 
     address: str = ""
 

@@ -30,8 +30,8 @@ class SetSignupRules(NamedTuple):
 @named_tuple
 class AddInvitations(Fields):
     """Operator command: let each of some codes be used `uses` times until `end_s`, in s since 1970.
-    `codes` are rows of (digest of the code, account of a team or ""). A further field may give the
-    customers of each code a ranking. Answered by no event of its own, or by CommandRefused."""
+    `codes` are rows of (digest of the code, account of a team or ""). Answered by no event of its
+    own, or by CommandRefused."""
 
     kind: int
     codes: tuple[tuple[bytes, str], ...]
@@ -42,7 +42,7 @@ class AddInvitations(Fields):
 
 @named_tuple
 class FullAddInvitations(AddInvitations):
-    """AddInvitations with the fields that a sender may leave out."""
+    """With `has_ranking`, the customers of each code get a ranking."""
 
     has_ranking: bool = False
 

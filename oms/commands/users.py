@@ -16,9 +16,8 @@ class AddUser(Fields):
     Answered by UsersReported or CommandRefused.
 
     `credentials` are (password hash, API key id, SHA-256 of the key's secret), each empty if
-    absent. They form a tuple because reports of operator actions show only the length of a tuple.
-    The command may go on with the firm of a risk user, and then with the end of the key.
-    """
+    absent. They form a tuple because reports of operator actions show only the length of a
+    tuple."""
 
     kind: int
     name: str
@@ -29,7 +28,7 @@ class AddUser(Fields):
 
 @named_tuple
 class FullAddUser(AddUser):
-    """AddUser with the fields that a sender may leave out."""
+    """`firm` is that of a risk user. `key_end_s` is as in FullAddUserKey."""
 
     firm: str = ""
     key_end_s: int = 0
@@ -37,9 +36,8 @@ class FullAddUser(AddUser):
 
 @named_tuple
 class AddUserKey(Fields):
-    """Operator command: add an API key, (id, SHA-256 of the secret), to a user. The command may end
-    with the time at which the key expires, in s since 1970. Answered by UsersReported or
-    CommandRefused."""
+    """Operator command: add an API key, (id, SHA-256 of the secret), to a user. Answered by
+    UsersReported or CommandRefused."""
 
     kind: int
     name: str
@@ -48,7 +46,7 @@ class AddUserKey(Fields):
 
 @named_tuple
 class FullAddUserKey(AddUserKey):
-    """AddUserKey with the fields that a sender may leave out."""
+    """The key expires at `key_end_s`, in s since 1970, or with 0 never."""
 
     key_end_s: int = 0
 

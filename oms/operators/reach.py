@@ -185,10 +185,10 @@ def may_be_halt(command: Command) -> bool:
 
 def closes_market(command: Command) -> bool:
     """Whether a command closes all instruments, or ends the day."""
-    if command[0] != CommandKind.SET_TRADING_STATE:
-        return bool(command[0] == CommandKind.END_DAY)
-    change = wire.read(c.SetTradingState, command)
-    return not change.symbol and change.trading_state == TradingState.CLOSED
+    record = wire.read_command(command)
+    if isinstance(record, c.SetTradingState):
+        return not record.symbol and record.trading_state == TradingState.CLOSED
+    return isinstance(record, c.EndDay)
 
 
 def divided(command: Command, partition_of: Callable[[str], int], count: int) -> dict[int, Command]:
@@ -197,8 +197,9 @@ def divided(command: Command, partition_of: Callable[[str], int], count: int) ->
     reach, symbols = reach_of(command), symbols_in(command)
     numbers = {*map(partition_of, symbols), *([] if reach == Reach.LOCAL else [HOME])}
     numbers = set(range(count)) if reach == Reach.EACH else numbers
-    if command[0] == CommandKind.SET_IDENTIFIERS:
-        return _divided_identifiers(wire.read(c.SetIdentifiers, command), partition_of, count)
+    if isinstance(record := wire.read_command(command), c.SetIdentifiers):
+        tables = _divided_identifiers(record, partition_of, count)
+        return {number: wire.replaced(command, {"rows": rows}) for number, rows in tables}
     if command[0] not in _TABLES:
         return dict.fromkeys([partition_of(symbols[0])] if symbols else sorted(numbers), command)
 
@@ -211,9 +212,9 @@ def divided(command: Command, partition_of: Callable[[str], int], count: int) ->
 
 def _divided_identifiers(
     command: c.SetIdentifiers, partition_of: Callable[[str], int], count: int
-) -> dict[int, Command]:
-    """Every partition needs those of the exchange, its firms and its sessions."""
-    parts: dict[int, Command] = {}
+) -> Iterator[tuple[int, tuple[_Row, ...]]]:
+    """Yield each partition that gets rows, with these. Every partition needs those of the exchange,
+    its firms and its sessions."""
     for number in range(count):
         rows = tuple(
             (scope, name, field, value)
@@ -221,8 +222,7 @@ def _divided_identifiers(
             if scope != "instrument" or partition_of(name) == number
         )
         if rows:
-            parts[number] = command._replace(rows=rows)
-    return parts
+            yield number, rows
 
 
 # --- in the state machine -------------------------------------------------------------------------
