@@ -145,7 +145,9 @@ def _concerned(
             lambda account: account.account_type == _MARGIN,
             lambda held: _rise(held, held.security.rates.with_own(values)),
         )
-    own = {each.symbol: Rates.of(rules, *rates) for each, *rates in _own_rates(state, command)}
+    own = {
+        each.symbol: Rates.of(rules, *rates) for each, *rates in _own_rates(state, ledger, command)
+    }
     is_for_all = isinstance(command, SetMarginRules)
 
     def rise_of(held: Position) -> int:
@@ -162,15 +164,16 @@ def _rise(held: Position, rates: Rates) -> int:
     return rates.maintenance(held.quantity, held.mark) - held.maintenance
 
 
-def _own_rates(state: ExchangeState, command: MarginChange) -> list[tuple[Security, int, int, int]]:
+def _own_rates(
+    state: ExchangeState, ledger: Ledger, command: MarginChange
+) -> list[tuple[Security, int, int, int]]:
     """The instruments that a command names, with their long, initial and short rate after it."""
-    assert state.ledger is not None, "nobody counts"
     if isinstance(command, SetMarginRates):
         rows = margin.checked_rates(state, command)
         return [(each, each.rate_bps, initial, short) for each, initial, short in rows]
     changes = []
     for symbol, _, rate_bps, *_ in command.securities if isinstance(command, SetSecurities) else ():
-        each = find("instrument", symbol, state.ledger.securities)
+        each = find("instrument", symbol, ledger.securities)
         long_bps = each.rate_bps if rate_bps is None else rate_bps
         changes.append((each, long_bps, each.initial_bps, each.short_bps))
     return changes

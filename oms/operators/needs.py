@@ -88,6 +88,6 @@ def needs_of(state: ExchangeState, command: Record) -> Needs:
         case c.SetTradingState() | c.ResumeTrading():
             delists = command.reason == DELISTING_REASON
             return Needs(_ALL if delists else _NONE, (command.symbol,), changes_market=not delists)
-        case c.SetStatus(scope=Scope.EVERYBODY, symbol=symbol) if symbol in state.ended:
-            return Needs(_ALL, (symbol,))  # it may list the instrument again
+        case c.SetStatus() if command.scope == Scope.EVERYBODY and command.symbol in state.ended:
+            return Needs(_ALL, (command.symbol,))  # it may list the instrument again
     return _BY_KIND.get(command.kind, Needs())

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Iterator
+from functools import wraps
 from typing import Final, NamedTuple, TypeAlias
 
 from replicated_exchange.oms.accounts.corporate_action_entitlements import CASH_PER_UNIT
@@ -195,6 +196,7 @@ def after_survey(
 ) -> Callable[[ExchangeState, C], object]:
     """The check of a command that one of these surveys has preceded."""
 
+    @wraps(check)
     def check_both(state: ExchangeState, command: C) -> object:
         refuse_if(next(iter(state.findings), ""))
         return check(state, command)

@@ -3,7 +3,7 @@
 import contextlib
 import struct
 from types import UnionType
-from typing import get_args, get_origin, get_type_hints
+from typing import Union, get_args, get_origin, get_type_hints
 
 import msgpack
 import pytest
@@ -273,7 +273,7 @@ def test_what_may_be_submitted_is_read_from_the_log_with_the_types_of_its_kind(c
     hints = get_type_hints(submissions._COMMAND_CLASSES[kind])
     del hints["kind"]
     for hint, value in zip(hints.values(), found, strict=False):
-        allowed = get_args(hint) if isinstance(hint, UnionType) else (hint,)
+        allowed = get_args(hint) if get_origin(hint) in (Union, UnionType) else (hint,)
         assert type(value) in [get_origin(each) or each for each in allowed]
     optional = optional_fields(submissions._COMMAND_CLASSES[kind])
     assert len(hints) - len(optional) <= len(found) <= len(hints)

@@ -5,6 +5,7 @@ The type checker cannot see this, because a declaration names only the kind.
 
 from __future__ import annotations
 
+import inspect
 from types import SimpleNamespace
 from typing import get_args, get_type_hints
 
@@ -34,9 +35,9 @@ def functions_of(declared):
     """Those that have annotations of their own: no lambda, and none that serves every kind."""
     for name, value in vars(declared).items():
         hints = getattr(value, "__annotations__", {})
-        is_for_all = hints.get("done") == "Record" or hints.get("command") == "C"
+        is_for_all = hints.get("done") == "Record"
         if hints and not is_for_all and name not in TAKES_THE_PLAIN_COMMAND:
-            yield name, value
+            yield name, inspect.unwrap(value)
 
 
 @pytest.mark.parametrize("kind", DECLARED, ids=lambda kind: CommandKind(kind).name)
