@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Callable, Mapping
 from pathlib import Path
-from typing import Any, Final, Protocol
+from typing import Final, Protocol
 
 from replicated_exchange import native
 from replicated_exchange.cluster.interface import AppliedBatch, EventSink
@@ -108,7 +108,7 @@ class Applier:
             self._collect_at_event = self.replica.next_event_seq + EVENTS_PER_COLLECTION
             self._collect_garbage()
 
-    def derived(self) -> dict[str, Any]:
+    def derived(self) -> dict[str, object]:
         """Return the state of each sink, for a snapshot."""
         return {name: sink.snapshot() for name, sink in self.sinks.items()}
 

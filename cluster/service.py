@@ -96,6 +96,15 @@ class NewCommand(NamedTuple):
     before: NewCommand | None = None
     """The previous change of the same kind, which applies to a command with `earlier_fields`."""
 
+    @staticmethod
+    def with_optional_fields(
+        since: int, earlier_fields: int, before: NewCommand | None = None
+    ) -> NewCommand:
+        """A kind whose substitute is the same command without the new fields."""
+        return NewCommand(
+            since, earlier_fields, lambda command: command[:earlier_fields], before=before
+        )
+
 
 class ServiceAccess:
     """What the roles (cluster/members/access.py) need to know about a service. The defaults are

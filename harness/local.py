@@ -17,6 +17,7 @@ from typing import Any
 
 from replicated_exchange.clients.tasks import wait_until_set
 from replicated_exchange.cluster.machine.build import run_module
+from replicated_exchange.cluster.node_status import NodeStatus
 from replicated_exchange.cluster.settings import Address
 from replicated_exchange.cluster.tools.admin import state_hash
 from replicated_exchange.embedded.ports import NoFreePorts, free_base_port
@@ -83,7 +84,7 @@ CLOSE_BEHIND = 50
 """Log entries that a follower may be behind and still count as caught up."""
 _UNKNOWN_KEY = re.compile(r"configuration: (\S+): there is no such key")
 
-Statuses = dict[int, dict[str, Any]]
+Statuses = dict[int, NodeStatus]
 """/status by node id."""
 
 

@@ -113,7 +113,7 @@ class Consensus:
         may_vote: bool,
         founding: Founding,
         set_voter: Callable[[bool], None],
-        derived: Callable[[], dict[str, Any]],
+        derived: Callable[[], dict[str, object]],
         replay: Replay,
         day_files: DayFiles,
         on_snapshot_received: Callable[[int], None],

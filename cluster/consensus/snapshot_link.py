@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Any
 
 from replicated_exchange.cluster.codec import CodecError
 from replicated_exchange.cluster.consensus import guard
@@ -34,7 +33,7 @@ class SnapshotLink:
         core: RaftCore,
         timer: ElectionTimer,
         *,
-        derived: Callable[[], dict[str, Any]],
+        derived: Callable[[], dict[str, object]],
         replay: Replay,
         wall_clock_ns: Callable[[], int],
         day_files: DayFiles,

@@ -332,7 +332,7 @@ class PeerNetwork:
             }
         )
 
-    def check_hello(self, value: dict[str, Any], names: Names | None) -> tuple[int, int, int]:
+    def check_hello(self, value: Mapping[str, object], names: Names | None) -> tuple[int, int, int]:
         """Return (peer id, epoch, process) of a hello. Raises CodecError for a peer that gets no
         answer, and PeerMismatch for a node that gets the reason for its refusal."""
         peer_id, to, epoch = value.get("from"), value.get("to"), value.get("epoch")

@@ -19,7 +19,7 @@ import functools
 import socket
 import ssl
 import traceback
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from typing import Any, Concatenate, Final, ParamSpec, TypeVar
 
 from replicated_exchange.cluster.machine import system
@@ -121,7 +121,7 @@ def _is_of_a_closed_connection(error: BaseException) -> bool:
     return isinstance(error, RuntimeError) and is_of_uvloop
 
 
-def _is_of_http(context: dict[str, Any]) -> bool:
+def _is_of_http(context: Mapping[str, object]) -> bool:
     """aiohttp may let an exception escape, for example for a malformed URL. A client must not be
     able to stop the process that way; the connection is closed by then. The module is recognised by
     name, so that tools start without importing aiohttp."""

@@ -25,7 +25,7 @@ from dataclasses import dataclass, field
 from functools import lru_cache
 from hashlib import sha256
 from pathlib import Path
-from typing import Any, Final, cast
+from typing import Final, TypedDict, cast
 
 from replicated_exchange.cluster.codec import NO_ROLES_YET, TOOL_PREFIX
 from replicated_exchange.cluster.errors import NOT_LISTENING
@@ -134,7 +134,14 @@ def _client_context_of(settings: TlsSettings, _digests: tuple[bytes, ...]) -> ss
     return client_context(settings)
 
 
-def dial_options(context: ssl.SSLContext | None, node_id: int) -> dict[str, Any]:
+class DialOptions(TypedDict, total=False):
+    ssl: ssl.SSLContext
+    server_hostname: str
+    ssl_handshake_timeout: float
+    ssl_shutdown_timeout: float
+
+
+def dial_options(context: ssl.SSLContext | None, node_id: int) -> DialOptions:
     """Return the options of loop.create_connection for a node; none without TLS."""
     if context is None:
         return {}

@@ -6,7 +6,7 @@ import asyncio
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, Final, TypedDict
 
 from replicated_exchange.cluster.codec import (
     CodecError,
@@ -47,6 +47,24 @@ _UNREAD_BYTES_MAX: Final = 64 << 10
 
 logger = system.logger(__name__)
 _of_strangers = LimitedLog(logger)
+
+
+class WitnessStatus(TypedDict):
+    """The answer on /status."""
+
+    cluster_id: str
+    epoch: int
+    site: str
+    site_epoch: int
+    active_since_ns: int
+    renewed_ns: int
+    event_seq: int
+    may_promote_itself: str
+    """The site that may; "" for none."""
+    wait_s: float
+    knows_active_site: bool
+    leases: int
+    refusals: int
 
 
 @dataclass(frozen=True, slots=True)
@@ -140,8 +158,10 @@ class WitnessServer:
 
     # --- pages ---
 
-    def _facts(self) -> dict[str, Any]:
-        witness, grantor, active = self._witness, self._witness.grantor, self._witness.active.now
+    def _facts(self) -> WitnessStatus:
+        witness = self._witness
+        grantor = witness.grantor
+        active = witness.active.now
         return {
             "cluster_id": grantor.fence.cluster_id,
             "epoch": grantor.fence.epoch,
@@ -171,11 +191,16 @@ class WitnessServer:
         facts = self._facts()
         lines = (
             f"# HELP exchange_witness_{name} {text}\n# TYPE exchange_witness_{name} {kind}\n"
-            f"exchange_witness_{name} {facts[name.removesuffix('_total')]}\n"
-            for name, kind, text in (
-                ("epoch", "gauge", "Epoch of the latest promotion; 0 if there was none"),
-                ("leases_total", "counter", "Leases granted"),
-                ("refusals_total", "counter", "Leases refused"),
+            f"exchange_witness_{name} {value}\n"
+            for name, kind, value, text in (
+                (
+                    "epoch",
+                    "gauge",
+                    facts["epoch"],
+                    "Epoch of the latest promotion; 0 if there was none",
+                ),
+                ("leases_total", "counter", facts["leases"], "Leases granted"),
+                ("refusals_total", "counter", facts["refusals"], "Leases refused"),
             )
         )
         body = "".join(lines).encode() + process_metrics.page()

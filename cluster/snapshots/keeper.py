@@ -70,7 +70,7 @@ class SnapshotKeeper:
     after_bytes: int
     position: Callable[[], int]
     """The last entry that is applied."""
-    derived: Callable[[], dict[str, Any]]
+    derived: Callable[[], dict[str, object]]
     """Returns the state of each sink, by name."""
     flush_day_files: Callable[[], object]
     """Hands all applied data to the operating system, for the child to sync."""

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
-from typing import Any, NamedTuple
+from collections.abc import Iterable, Iterator, Mapping
+from typing import NamedTuple
 
 from replicated_exchange.cluster.replication.replica import Replica
 from replicated_exchange.cluster.snapshots.node_storage import NodeStorage
@@ -32,7 +32,9 @@ class Draft(NamedTuple):
     """Why the draft does not load: it must not be published."""
 
 
-def snapshot_bytes(replica: Replica, entry: Entry, derived: dict[str, Any]) -> Iterator[bytes]:
+def snapshot_bytes(
+    replica: Replica, entry: Entry, derived: Mapping[str, object]
+) -> Iterator[bytes]:
     """Return the file for a replica that has applied the log up to `entry`, piece by piece."""
     command, index, term = entry
     state_hash, parts = replica.hashed_parts()
@@ -43,7 +45,7 @@ def snapshot_bytes(replica: Replica, entry: Entry, derived: dict[str, Any]) -> I
         next_event_seq=replica.next_event_seq,
         time_ns=replica.last_time_ns,
         state_hash=state_hash,
-        derived=derived,
+        derived=dict(derived),
     )
     return encode_snapshot(header, parts)
 

@@ -12,6 +12,7 @@ from crc32c import crc32c
 
 from replicated_exchange.cluster.codec import pack
 from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.runtime import Message
 from replicated_exchange.cluster.snapshots import install
 from replicated_exchange.cluster.snapshots.install import (
     MARKER,
@@ -26,7 +27,6 @@ from replicated_exchange.cluster.snapshots.transfer import (
     FETCHING_S,
     LIST,
     Background,
-    Message,
     Send,
 )
 from replicated_exchange.cluster.storage.disk import Disk, DiskFile, sync_in_steps

@@ -31,6 +31,7 @@ from typing import Any, Final
 from crc32c import crc32c
 
 from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.runtime import Message
 from replicated_exchange.cluster.snapshots.install import SNAPSHOTS, OfferedFile
 from replicated_exchange.cluster.snapshots.store import DamagedSnapshot, SnapshotStore
 from replicated_exchange.cluster.storage.disk import Disk
@@ -45,7 +46,6 @@ FETCHING_S: Final = 5.0
 
 logger = system.logger(__name__)
 
-Message = dict[str, Any]
 Send = Callable[[int, Message], None]
 DayFiles = Callable[[], dict[str, tuple[Path, list[tuple[str, int]]]]]
 Background = Callable[[Callable[[], Any], Callable[[Any, BaseException | None], None]], None]

@@ -89,6 +89,14 @@ class DayFileError(ValueError):
     """A file is damaged, of a newer version or does not belong here: which one, where and what."""
 
 
+class BlockCutShort(DayFileError):
+    """A file ends within a block, as the last one may after a crash."""
+
+    def __init__(self, text: str, path: Path | None = None) -> None:
+        super().__init__(text)
+        self.path = path
+
+
 class ForeignDayFile(DayFileError, JournalError):
     """A file from a newer program, or with another label. It is intact and must not be removed."""
 
@@ -619,11 +627,12 @@ def _read_block(read_at: _ReadAt, path: Path, offset: int, size: int) -> tuple[B
     """The block at `offset` of a file of `size` bytes, and where the next one begins."""
     head = read_at(offset, _BLOCK.size)
     if len(head) < _BLOCK.size:
-        raise DayFileError(f"{path} at byte {offset}: a block is cut short")
+        raise BlockCutShort(f"{path} at byte {offset}: a block is cut short", path)
     crc, length, first, count = _BLOCK.unpack(head)
     begin = offset + _BLOCK.size
     if length > size - begin:
-        raise DayFileError(f"{path} at byte {offset}: {length} bytes of payload, or cut short")
+        text = f"{path} at byte {offset}: {length} bytes of payload, or cut short"
+        raise BlockCutShort(text, path)
     payload = read_at(begin, length)
     if crc32c(payload, crc32c(head[_CRC.size :])) != crc or (count == 0 and length != _GAP.size):
         raise DayFileError(f"{path} at byte {offset}: the checksum of the block is wrong")

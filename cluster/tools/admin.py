@@ -39,7 +39,7 @@ from replicated_exchange.cluster.gaps import Gap
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.network.directory import NodeDirectory, note_members, voters_among
 from replicated_exchange.cluster.network.kept_connections import borrowed
-from replicated_exchange.cluster.server.tls import dial_options, reason
+from replicated_exchange.cluster.server.tls import DialOptions, dial_options, reason
 from replicated_exchange.cluster.service import Command, Event
 from replicated_exchange.cluster.settings import Address
 
@@ -86,7 +86,7 @@ async def query(
 ) -> Any:
     """Ask one node. With `tls`, `node_id` says whose certificate it must show. Raises ValueError
     with the node's text on a refusal. `timeout_s` starts after the ping of a kept connection."""
-    options: dict[str, Any] = {}
+    options: DialOptions = {}
     if tls is not None:
         assert node_id is not None, "with TLS the node id is required"
         options = dial_options(tls, node_id)

@@ -9,11 +9,12 @@ never differ.
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from dataclasses import asdict, dataclass, field
 from hashlib import blake2b
 from itertools import combinations
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from replicated_exchange.cluster.service import Service
 from replicated_exchange.cluster.snapshots.store import (
@@ -87,8 +88,8 @@ class VerifyReport:
         """No problem anywhere."""
         return not self.problems
 
-    def as_dict(self) -> dict[str, Any]:
-        """For JSON."""
+    def as_dict(self) -> Mapping[str, object]:
+        """All fields, for a printer of JSON."""
         return {"ok": self.ok, **asdict(self)}
 
     def lines(self) -> list[str]:

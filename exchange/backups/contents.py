@@ -27,6 +27,7 @@ from replicated_exchange.cluster.storage.database import (
 from replicated_exchange.cluster.storage.day_files import (
     COMMAND_FILES,
     HEADER_BYTES,
+    BlockCutShort,
     DayFileError,
     FileKind,
     files_before,
@@ -396,9 +397,8 @@ def _check_day_files(kind: FileKind, folder: Path, durable: int, report: VerifyR
         for _ in read_files(kind, _DISK, paths) if paths else ():
             pass
     except DayFileError as error:
-        if not (
-            paths and str(error).startswith(str(paths[-1])) and str(error).endswith("cut short")
-        ):
+        is_torn_end = isinstance(error, BlockCutShort) and error.path in paths[-1:]
+        if not is_torn_end:
             report.problems.append(Problem(str(folder), 0, str(error)))
     except OSError as error:
         report.problems.append(Problem(str(folder), 0, f"cannot be read: {error}"))

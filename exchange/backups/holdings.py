@@ -6,10 +6,11 @@ from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from datetime import tzinfo
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from replicated_exchange.cluster.gaps import Gaps
 from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.node_status import NodeStatus
 from replicated_exchange.cluster.tools import admin
 from replicated_exchange.cluster.tools.rescue import RescueError, Survivor, log_end, replayed
 from replicated_exchange.exchange.backups.contents import Unusable, open_file
@@ -85,10 +86,10 @@ def logs_by_length(folders: Iterable[Path], beyond: tuple[int, int] = (0, 0)) ->
             yield replayed(ExchangeService, folder)
 
 
-def answering_nodes(config: Config, exchange_id: str = "") -> dict[int, dict[str, Any]]:
+def answering_nodes(config: Config, exchange_id: str = "") -> dict[int, NodeStatus]:
     """The status of each node that answers, of both sites; with an id, only of that exchange."""
     try:
-        asking = Nodes.for_anybody(config).call(admin.ask_each, "status", 1.0)
+        asking = Nodes.for_anybody(config).call(admin.status_of_each, 1.0)
     except ConfigError:  # this machine has no certificate
         return {}
     return {
@@ -98,7 +99,7 @@ def answering_nodes(config: Config, exchange_id: str = "") -> dict[int, dict[str
     }
 
 
-def compared(holding: Holding, nodes: dict[int, dict[str, Any]]) -> tuple[str, bool]:
+def compared(holding: Holding, nodes: dict[int, NodeStatus]) -> tuple[str, bool]:
     """A sentence about the events of a folder, and whether it is later than the nodes although they
     show no restore, rescue or promotion."""
     if not nodes:

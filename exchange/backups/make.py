@@ -22,12 +22,13 @@ import time
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, closing, contextmanager, suppress
 from pathlib import Path
-from typing import Any, Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple, TypeAlias
 
 from replicated_exchange.cluster.gaps import base_of
 from replicated_exchange.cluster.interface import NodeRole
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.monitoring.status import CLOSE_ENTRIES
+from replicated_exchange.cluster.node_status import NodeStatus
 from replicated_exchange.cluster.replication.new_history import SECOND
 from replicated_exchange.cluster.snapshots.node_storage import EVENTS
 from replicated_exchange.cluster.snapshots.store import (
@@ -162,7 +163,7 @@ class _Plan(NamedTuple):
     config: Config
     sources: list[_Source]
     node_id: int
-    status: dict[str, Any]
+    status: NodeStatus | None
 
     @property
     def included(self) -> list[Path]:
@@ -330,14 +331,14 @@ def _partial_backup_of(config: Config, path: Path, folder: Path) -> Iterator[_So
 
 def _plan(config: Config, sources: list[_Source], wanted: int | None, *, has_node: bool) -> _Plan:
     if not has_node:
-        return _Plan(config, sources, 0, {})
+        return _Plan(config, sources, 0, None)
     included = [source.root for source in sources[1:]]
     return _Plan(config, sources, *system.run(_choose_node(config, wanted, included)))
 
 
 async def _choose_node(
     config: Config, wanted: int | None, included: Sequence[Path] = ()
-) -> tuple[int, dict[str, Any]]:
+) -> tuple[int, NodeStatus]:
     """A local node that answers, and its status."""
     here = [n for n in config.node_ids if (_node_folder(config, n, included) / "wal").is_dir()]
     if wanted is not None and wanted not in here:
@@ -398,7 +399,7 @@ def make_sure_of_room(
     config: Config,
     target: Path,
     node_id: int,
-    status: dict[str, Any],
+    status: NodeStatus | None,
     included: Sequence[Path] = (),
     *,
     is_encrypted: bool = False,
@@ -422,6 +423,7 @@ def make_sure_of_room(
         )
         # The state has grown by at most the journal's growth since the last snapshot.
         newest = SnapshotStore(_DISK, node / "snapshots").newest_size()
+        assert status is not None, f"node {node_id} was chosen without its status"
         sizes.append(newest + status["journal_bytes_since_snapshot"])
     existing = next(path for path in target.absolute().parents if path.exists())
     needs = [(existing, sum(sizes) + day_files + besides)]
@@ -496,7 +498,7 @@ class _Copier:
     def add_processes(self) -> None:
         """Add the files that must not be ahead of the nodes."""
         config, node_id, included = self._config, self._plan.node_id, self._plan.included
-        event_seq = self._plan.status.get("event_seq", 0)
+        event_seq = self._plan.status["event_seq"] if self._plan.status else 0
         for _, path, name, _ in self._of_processes(Backup.BEFORE):
             with suppress(FileNotFoundError):  # its process has deleted it since
                 self._copy(path, name)

@@ -17,11 +17,11 @@ from __future__ import annotations
 import dataclasses
 import hashlib
 import json
-from collections.abc import Container, Iterator
+from collections.abc import Container, Iterator, Mapping
 from dataclasses import dataclass
 from datetime import datetime, tzinfo
 from pathlib import Path
-from typing import Any, Final
+from typing import Final
 
 from replicated_exchange.cluster.replication.replica import Replica
 from replicated_exchange.cluster.snapshots.store import SnapshotHeader, SnapshotStore, restore
@@ -135,7 +135,7 @@ class Manifest:
                 text = f"is NOT in this backup ({finding}). To get its records back, run {remedy}"
                 yield name, f"{text} with an earlier backup"
 
-    def facts(self) -> dict[str, Any]:
+    def facts(self) -> dict[str, object]:
         """The manifest for JSON, without the list of files."""
         facts = self._stored()
         del facts["files"]
@@ -159,7 +159,7 @@ class Manifest:
         version = FORMAT_VERSION if self.partition_count else _UNDIVIDED_VERSION
         return _encode({"format": version, **self._stored()})
 
-    def _stored(self) -> dict[str, Any]:
+    def _stored(self) -> dict[str, object]:
         facts = dataclasses.asdict(self).items()
         return {k: value for k, value in facts if self.partition_count or k not in _OF_PARTITIONS}
 
@@ -171,7 +171,7 @@ def in_zone(stored: str, zone: tzinfo | None) -> str:
     )
 
 
-def _encode(facts: dict[str, Any]) -> bytes:
+def _encode(facts: Mapping[str, object]) -> bytes:
     digest = hashlib.sha256(json.dumps(facts).encode()).hexdigest()
     return json.dumps({"backup": facts, "sha256": digest}, indent=1).encode() + b"\n"
 

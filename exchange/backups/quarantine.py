@@ -58,9 +58,9 @@ def plan_for(config: Config, folder: Path, *, cancels_resting: bool) -> Plan | N
     with rehearsal_of(folder) as rehearsal:
         if (failed := rehearsal.first_failure()) is None:
             return None
-        for command, index, term in rehearsal.entries:
+        for data, index, term in rehearsal.entries:
             if index < failed.log_index:
-                rehearsal.apply(index, term, command[1:])
+                rehearsal.apply(index, term, data[1:])
         entry, *later = (each for each in rehearsal.entries if each[1] >= failed.log_index)
         replica = rehearsal.replica
         signs = _signs_of_passing(config, entry[1], replica.next_event_seq)

@@ -9,7 +9,7 @@ import select
 import signal
 import threading
 from datetime import tzinfo
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 import click
 
@@ -35,6 +35,7 @@ from replicated_exchange.exchange.terminal import streams
 from replicated_exchange.exchange.terminal.output import print_json, wants_json
 
 if TYPE_CHECKING:
+    from replicated_exchange.exchange.top.facts import MarketFacts
     from replicated_exchange.exchange.top.monitor import Monitor
     from replicated_exchange.exchange.top.partitions import PartitionedMonitor
 
@@ -121,7 +122,7 @@ async def _print_once(config: Config, zone: tzinfo, symbol: str | None, interval
             monitor.cluster(), monitor.market(symbol, _DEPTH, _DEPTH)
         )
     if wants_json():
-        print_json(cluster | market)
+        print_json({**cluster, **market})
     else:
         console = Console(
             file=streams.stdout(),
@@ -137,7 +138,7 @@ async def _print_once(config: Config, zone: tzinfo, symbol: str | None, interval
     return EXIT_OK if cluster["quorum"] else EXIT_NO_QUORUM
 
 
-def _known(symbol: str, market: dict[str, Any]) -> str:
+def _known(symbol: str, market: MarketFacts) -> str:
     """Raises UsageError for an unknown symbol. Without all market data every symbol passes."""
     symbols = [each["symbol"] for each in market["instruments"] or ()]
     symbol = symbol if symbol in symbols else symbol.upper()

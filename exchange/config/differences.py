@@ -17,6 +17,8 @@ from replicated_exchange.exchange.config.file import FILE_NAME, Config, referenc
 from replicated_exchange.exchange.config.protection import KEY_OF_RULE, protection_command
 from replicated_exchange.exchange.config.routing import routing_command
 from replicated_exchange.exchange.config.simulated_traders import SESSIONS
+from replicated_exchange.oms import wire
+from replicated_exchange.oms.commands import CommandKind, FullSetRouting
 from replicated_exchange.oms.price import format_exactly, format_price
 from replicated_exchange.oms.state.price_protection_rules import InstrumentProtection
 from replicated_exchange.oms.state.replicated_configuration import ReplicatedConfiguration
@@ -125,8 +127,11 @@ def kyc_differences(config: Config, held: ReplicatedConfiguration) -> list[str]:
 
 def has_other_routing(config: Config, held: ReplicatedConfiguration) -> bool:
     """Whether the venues differ. Without any, the other settings of routing do not matter."""
-    ours = routing_command(config.routing, config.venues)
-    return bool(config.venues or any(held.routing[2:3])) and ours[1:] != held.routing
+    if not held.routing:
+        return bool(config.venues)
+    ours = wire.read(FullSetRouting, routing_command(config.routing, config.venues))
+    theirs = FullSetRouting(CommandKind.SET_ROUTING, *held.routing)
+    return bool(config.venues or theirs.venues) and ours != theirs
 
 
 def other_session_accounts(

@@ -22,14 +22,15 @@ from replicated_exchange.exchange.config.keys import (
     toml_text,
 )
 from replicated_exchange.gateway.router.settings import MappedSymbol, Tags, VenueSettings
+from replicated_exchange.oms import wire
 from replicated_exchange.oms.accounts.fee_rates import (
     HIGHEST_PER_SHARE,
     HIGHEST_PER_VALUE,
     Rate,
     parse_rate,
 )
+from replicated_exchange.oms.commands import FullSetRouting
 from replicated_exchange.oms.commands.kinds import Command, CommandKind
-from replicated_exchange.oms.commands.routing import SetRouting
 from replicated_exchange.oms.events.routing import (
     DEFAULT_ANSWER_MS,
     LARGEST_ROUND_LOT,
@@ -177,10 +178,13 @@ class VenueSection(VenueSettings):
 
 def routing_command(section: RoutingSection, venues: Sequence[VenueSection]) -> Command:
     rows = tuple((each.name, *each.fee) for each in venues)
-    command = SetRouting(CommandKind.SET_ROUTING, section.protection, section.answer_ms, rows)
     default = (("", section.round_lot),) if section.round_lot > 1 else ()
     round_lots = (*default, *section.round_lots)
-    return (*command, round_lots) if round_lots else command
+    return wire.trimmed(
+        FullSetRouting(
+            CommandKind.SET_ROUTING, section.protection, section.answer_ms, rows, round_lots
+        )
+    )
 
 
 def routing_warnings(section: RoutingSection, lot_sizes: Iterable[int]) -> list[str]:

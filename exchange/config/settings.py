@@ -63,6 +63,8 @@ from replicated_exchange.marketdata.settings import (
     MarketDataSettings,
     unicast_lines,
 )
+from replicated_exchange.oms import wire
+from replicated_exchange.oms.commands import FullSetRouting
 from replicated_exchange.oms.commands.bookings import SetPaymentLimit, StateOpening
 from replicated_exchange.oms.commands.dates import SetTimeZone
 from replicated_exchange.oms.commands.fair_access import SetAccessRules
@@ -240,11 +242,15 @@ def first_commands(config: Config) -> Iterator[Command]:
             nothing.clearing,
             **same_names(("settled_cash", "cycles", "penalties_bps"), config.clearing),
         )
-        members: dict[str, Any] = dict.fromkeys(
-            ("accounts", "fix_sessions", "ouch_users", "fees"), ()
-        )
         config = replace(
-            config, **members, clearing=clearing, kyc=nothing.kyc, signup=nothing.signup
+            config,
+            accounts=(),
+            fix_sessions=(),
+            ouch_users=(),
+            fees=(),
+            clearing=clearing,
+            kyc=nothing.kyc,
+            signup=nothing.signup,
         )
     yield from _first_rules(config)
     if config.partitions:
@@ -271,7 +277,7 @@ def _first_rules(config: Config) -> Iterator[Command]:
         yield SetSignupRules(CommandKind.SET_SIGNUP_RULES, *config.signup.rules)
     yield from first_name_commands(config)
     protection = protection_command(config.protection, config.instruments)
-    if protection[1:] != (NO_PROTECTION, ()):
+    if protection.rules != NO_PROTECTION or protection.instruments:
         yield protection
     if rules := access_rules(config.instruments):
         yield SetAccessRules(CommandKind.SET_ACCESS_RULES, rules)
@@ -279,8 +285,9 @@ def _first_rules(config: Config) -> Iterator[Command]:
         yield SetMidpointBooks(CommandKind.SET_MIDPOINT_BOOKS, books)
     if config.venues:
         routing = routing_command(config.routing, config.venues)
-        if routing[4:]:  # a start under rules 5 drops a command with round lots
-            yield routing[:4]
+        named = wire.read(FullSetRouting, routing)
+        if named.round_lots:  # a start under rules 5 drops a command with round lots
+            yield wire.up_to(named, "venues")
         yield routing
     state = config.cluster.opening_state
     if not (config.trading_day.enabled and state is TradingState.TRADING):  # the schedule opens it

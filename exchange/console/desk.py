@@ -13,9 +13,10 @@ import time
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from decimal import Decimal
-from typing import Any, Final
+from typing import Any, Final, TypeVar, cast
 from urllib.parse import urlencode
 
+from replicated_exchange.exchange.console.answers import Body, Order, OrdersPage, TradingStatus
 from replicated_exchange.exchange.console.gateways import Answer, AnswerLost, Gateways, NotSent
 from replicated_exchange.exchange.console.language import Mistake
 from replicated_exchange.exchange.terminal.output import warn
@@ -30,7 +31,7 @@ _NOTHING_DONE: Final = (50310000, 50310002, 50310003)
 _AMOUNTS: Final = ("price", "stopPrice", "trailAmount", "trailPercent")
 _CLOSED: Final = ("FILLED", "CANCELLED", "EXPIRED", "REJECTED", "UNKNOWN")
 
-Order = Mapping[str, Any]
+_Shape = TypeVar("_Shape")
 
 
 class Refused(Exception):
@@ -53,14 +54,14 @@ class Request:
     line: str
     method: str
     path: str
-    body: Mapping[str, Any] | None
+    body: Body | None
 
     @property
     def content(self) -> tuple[object, ...]:
         """Equal for requests that ask for the same, however their prices are written."""
-        body = {"timeInForce": "DAY"} if self.method == "POST" else {}
+        body: Body = {"timeInForce": "DAY"} if self.method == "POST" else {}
         values = {**body, **(self.body or {})}
-        amounts = {name: Decimal(values[name]) for name in _AMOUNTS if name in values}
+        amounts = {name: Decimal(str(values[name])) for name in _AMOUNTS if name in values}
         return self.method, self.path, values | amounts
 
 
@@ -86,7 +87,13 @@ class Desk:
             warn(str(lack))
         return answer.body
 
-    def send(self, line: str, method: str, path: str, body: Order | None = None) -> dict[str, Any]:
+    def read_as(self, shape: type[_Shape], path: str) -> _Shape:
+        """`read` for a route that answers with this shape."""
+        return cast("_Shape", self.read(path))
+
+    def send(
+        self, line: str, method: str, path: str, body: Body | None = None
+    ) -> Mapping[str, object]:
         """Send a request that changes something, and return its result. Raises Mistake, Refused or
         Unknown. After KeyboardInterrupt the request is in `unknown` if it may have been sent."""
         request = Request(next(self._names), line, method, path, body)
@@ -131,15 +138,17 @@ class Desk:
 
     def _has_leader(self, request: Request) -> bool:
         """Of several partitions, that of the request's instrument or order counts."""
-        status = self.read("/v1/trading-status")
+        status = self.read_as(TradingStatus, "/v1/trading-status")
         missing, order_id = status.get("missingPartitions"), request.path.rpartition("/")[2]
         if missing and order_id.isdecimal():
             return partition_of(int(order_id)) not in missing
         if missing and (symbol := (request.body or {}).get("symbol")):
-            status = self.read(f"/v1/trading-status?{urlencode({'symbol': symbol})}")
+            status = self.read_as(
+                TradingStatus, f"/v1/trading-status?{urlencode({'symbol': symbol})}"
+            )
         return bool(status["hasLeader"])
 
-    def _look_for(self, request: Request, why: str) -> dict[str, Any]:
+    def _look_for(self, request: Request, why: str) -> Order:
         for attempt in range(_LOOKS):
             self._pause(_LOOK_EVERY_S if attempt else 0)
             if (order := self.look(request)[0]) is not None:
@@ -152,16 +161,17 @@ class Desk:
             f"effect, or may still do so. {advice}"
         )
 
-    def look(self, request: Request) -> tuple[dict[str, Any] | None, str]:
+    def look(self, request: Request) -> tuple[Order | None, str]:
         """The order on which a request has taken effect, which settles it; else None and why."""
         is_mass_cancel = request.method == "DELETE" and not request.path.startswith("/v1/orders/")
         if is_mass_cancel:
             return None, "the outcome of a mass cancel cannot be looked up; repeat it"
         try:
             if request.method == "POST":
-                orders = self.read(f"/v1/orders?clientOrderId={request.name}")["orders"]
+                path = f"/v1/orders?clientOrderId={request.name}"
+                orders = self.read_as(OrdersPage, path)["orders"]
             else:
-                orders = [self.read(request.path)]
+                orders = [self.read_as(Order, request.path)]
         except Refused as error:
             return None, str(error)
         for order in orders:

@@ -73,7 +73,7 @@ class Gateways:
             raise NotSent("; ".join(problems))
         return unsure
 
-    def send(self, method: str, path: str, body: Mapping[str, Any] | None = None) -> Answer:
+    def send(self, method: str, path: str, body: Mapping[str, object] | None = None) -> Answer:
         """Send one request once, to the gateway in use. Raises NotSent or AnswerLost."""
         url = self.urls[0]
         connection = http.client.HTTPConnection(url.netloc, timeout=_CONNECT_S)

@@ -2,21 +2,20 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
 from itertools import zip_longest
-from typing import Any
+from typing import TYPE_CHECKING
 
 from replicated_exchange.exchange.terminal.output import print_table, tell
 
+if TYPE_CHECKING:
+    from replicated_exchange.marketdata.answers import BookJson
 
-def print_book(book: Mapping[str, Any]) -> None:
+
+def print_book(book: BookJson) -> None:
     """`book` is the answer of GET /v1/book/SYMBOL."""
-    no_level: dict[str, Any] = {}
-    rows = [
-        [*(bid.get(key) for key in ("orders", "quantity", "price"))]
-        + [ask.get(key) for key in ("price", "quantity", "orders")]
-        for bid, ask in zip_longest(book["bids"], book["asks"], fillvalue=no_level)
-    ]
+    bids = [(each["orders"], each["quantity"], each["price"]) for each in book["bids"]]
+    asks = [(each["price"], each["quantity"], each["orders"]) for each in book["asks"]]
+    rows = [[*bid, *ask] for bid, ask in zip_longest(bids, asks, fillvalue=(None, None, None))]
     title = f"Book of {book['symbol']} ({book['tradingState'].lower()})"
     if not rows:
         tell(f"{title}: no bids and no asks")

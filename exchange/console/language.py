@@ -8,8 +8,9 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Iterator, Sequence
-from typing import Any, Final
+from typing import Final
 
+from replicated_exchange.exchange.console.answers import Body
 from replicated_exchange.exchange.terminal.typed_numbers import ungrouped
 
 SIDES: Final = {"buy": "BUY", "sell": "SELL", "short": "SELL_SHORT"}
@@ -48,7 +49,7 @@ def _price(word: str) -> str:
     return digits
 
 
-def _set_price(body: dict[str, Any], word: str, value: str) -> None:
+def _set_price(body: Body, word: str, value: str) -> None:
     """Set the price that `word` names. A trail may be a percentage."""
     field = _PRICES.get(word, word)
     if word == "trail" and body.keys() & _TRAILS:
@@ -70,14 +71,12 @@ def order_id(word: str) -> str:
     return word
 
 
-def new_order(
-    side: str, words: Sequence[str], spelled: Callable[[str], str] = str.upper
-) -> dict[str, Any]:
+def new_order(side: str, words: Sequence[str], spelled: Callable[[str], str] = str.upper) -> Body:
     """The body of POST /v1/orders for the words behind `buy`, `sell` or `short`."""
     if len(words) < 3:
         raise Mistake(f"give a quantity, a symbol, and a price or `market`; {_ORDER_EXAMPLE}")
     shares, name = quantity(words[0]), symbol(words[1], spelled)
-    body: dict[str, Any] = {"side": SIDES[side], "quantity": shares, "symbol": name}
+    body: Body = {"side": SIDES[side], "quantity": shares, "symbol": name}
     rest = (part for word in words[2:] if (part := word.lower().removeprefix("@")))
     for word in rest:
         if word in _TIMES:
@@ -104,11 +103,11 @@ def new_order(
     return body | {"type": "TRAILING_STOP" if body.keys() & _TRAILS else kind}
 
 
-def change(words: Sequence[str]) -> tuple[str, dict[str, Any]]:
+def change(words: Sequence[str]) -> tuple[str, Body]:
     """The order and the body of PATCH /v1/orders/ID for the words behind `replace`."""
     if len(words) < 2:
         raise Mistake(f"give the order's number and the new values; {_CHANGE_EXAMPLE}")
-    body: dict[str, Any] = {}
+    body: Body = {}
     rest = (word.lower() for word in words[1:])
     for word in rest:
         if word == "qty":
@@ -129,7 +128,7 @@ def _value(word: str, rest: Iterator[str]) -> str:
     return value
 
 
-def _set(body: dict[str, Any], field: str, value: object, word: str) -> None:
+def _set(body: Body, field: str, value: str | int | None, word: str) -> None:
     if field in body:
         raise Mistake(f"{word!r} contradicts or repeats an earlier word of the line")
     body[field] = value

@@ -7,14 +7,27 @@ import re
 from collections.abc import Callable, Mapping, Sequence
 from datetime import UTC, tzinfo
 from functools import cached_property, partial
-from typing import Any, Final
+from typing import Final, TypeVar, cast
 from urllib.parse import quote, urlencode
 
 from replicated_exchange.exchange.console import language
-from replicated_exchange.exchange.console.desk import Desk, Order, Refused, Unknown
+from replicated_exchange.exchange.console.answers import (
+    Body,
+    FillsPage,
+    MarketTrades,
+    MassCancel,
+    Order,
+    OrdersPage,
+    OrderUpdate,
+    Page,
+    Portfolio,
+    Row,
+)
+from replicated_exchange.exchange.console.desk import Desk, Refused, Unknown
 from replicated_exchange.exchange.console.ladder import print_book
 from replicated_exchange.exchange.console.language import Mistake
 from replicated_exchange.exchange.terminal.output import counted, print_table, tell
+from replicated_exchange.marketdata.answers import BookJson, QuoteJson
 from replicated_exchange.oms.calendar import zone_named
 
 HELP: Final = """\
@@ -34,6 +47,7 @@ trades SYMBOL                            the newest trades of the market
 check                                    look for requests of unknown outcome
 forget ID                                give one of them up
 help, quit"""
+_Shape = TypeVar("_Shape")
 _ROWS: Final = 20
 _ORDERS_LISTED: Final = 500
 _ORDERS_REMEMBERED: Final = 10_000
@@ -52,7 +66,8 @@ def order_text(order: Order) -> str:
         state = [f"filled at {order['avgPrice']}"]
     elif order["filledQty"]:
         state.append(f"{order['filledQty']:,} filled at {order['avgPrice']}")
-    reason = f" ({order['reason'].lower().replace('_', ' ')})" if order.get("reason") else ""
+    why = order.get("reason")
+    reason = f" ({why.lower().replace('_', ' ')})" if why else ""
     return f"order {order['orderId']}: {' '.join(terms)}: {', '.join(state)}{reason}"
 
 
@@ -98,7 +113,7 @@ class Session:
             return False
         return True
 
-    def update_lines(self, update: Order) -> list[str]:
+    def update_lines(self, update: OrderUpdate) -> list[str]:
         """The lines for an event of the stream; none if an answer has shown it already."""
         lines = [f"the outcome of `{each.line}` is known now:" for each in self.desk.settle(update)]
         if not lines and update["sequence"] <= self._shown.get(update["orderId"], 0):
@@ -127,9 +142,16 @@ class Session:
 
     # --- changes ---
 
-    def _send(self, words: Sequence[str], method: str, path: str, body: Order | None = None) -> Any:
+    def _send(
+        self,
+        shape: type[_Shape],
+        words: Sequence[str],
+        method: str,
+        path: str,
+        body: Body | None = None,
+    ) -> _Shape:
         try:
-            return self.desk.send(" ".join(words), method, path, body)
+            return cast("_Shape", self.desk.send(" ".join(words), method, path, body))
         except Refused as error:
             if error.order_id:  # the stream repeats the rejection
                 self._remember(error.order_id, 1 << 63)
@@ -146,16 +168,16 @@ class Session:
 
     def _enter(self, side: str, *words: str) -> None:
         body = language.new_order(side, words, self._spelled)
-        self._show(self._send((side, *words), "POST", "/v1/orders", body))
+        self._show(self._send(Order, (side, *words), "POST", "/v1/orders", body))
 
     def _replace(self, *words: str) -> None:
         order_id, body = language.change(words)
-        self._show(self._send(("replace", *words), "PATCH", f"/v1/orders/{order_id}", body))
+        self._show(self._send(Order, ("replace", *words), "PATCH", f"/v1/orders/{order_id}", body))
 
     def _cancel(self, *words: str) -> None:
         if words[0].lower() == "all":
             query = f"?{urlencode({'symbol': self._symbol(words[1])})}" if words[1:] else ""
-            answer = self._send(("cancel", *words), "DELETE", f"/v1/orders{query}")
+            answer = self._send(MassCancel, ("cancel", *words), "DELETE", f"/v1/orders{query}")
             tell(f"{counted(answer['canceled'], 'order')} canceled")
             if pending := answer.get("pending"):
                 tell(f"cancel pending: {counted(pending, 'order')} can still fill at other venues")
@@ -163,7 +185,7 @@ class Session:
             raise Mistake("cancel takes one order, or `all` and a symbol")
         else:
             path = f"/v1/orders/{language.order_id(words[0])}"
-            self._show(self._send(("cancel", *words), "DELETE", path))
+            self._show(self._send(Order, ("cancel", *words), "DELETE", path))
 
     def _check(self) -> None:
         if not self.desk.unknown:
@@ -192,7 +214,7 @@ class Session:
             raise Mistake("usage: orders [all] [SYMBOL]")
         if symbols:
             query["symbol"] = self._symbol(symbols[0])
-        page = self.desk.read(f"/v1/orders?{urlencode(query)}")
+        page = self.desk.read_as(OrdersPage, f"/v1/orders?{urlencode(query)}")
         columns = {"order": "orderId", "side": "side", "shares": "quantity", "symbol": "symbol"}
         columns |= {"price": "price", "type": "type", "tif": "timeInForce", "filled": "filledQty"}
         columns |= {"status": "status"}
@@ -200,7 +222,7 @@ class Session:
             if any(order.get(key) for order in page["orders"]):
                 columns[heading] = key
         self._table(
-            _title("Orders" if wants_all else "Open orders", page, "orders"),
+            _title("Orders" if wants_all else "Open orders", page, len(page["orders"])),
             page["orders"],
             columns,
         )
@@ -208,48 +230,52 @@ class Session:
             tell(f"{counted(len(self.desk.unknown), 'request', 'has', 'have')} an unknown outcome")
 
     def _order(self, word: str) -> None:
-        tell(order_text(self.desk.read(f"/v1/orders/{language.order_id(word)}")))
+        tell(order_text(self.desk.read_as(Order, f"/v1/orders/{language.order_id(word)}")))
 
     def _fills(self) -> None:
-        page = self.desk.read(f"/v1/portfolio/history?limit={_ROWS}")
+        page = self.desk.read_as(FillsPage, f"/v1/portfolio/history?limit={_ROWS}")
         columns = {"time": "timestamp", "order": "orderId", "side": "side", "shares": "quantity"}
         columns |= {name: name for name in ("symbol", "price", "fee")}
-        self._table(_title("Fills", page, "trades"), page["trades"], columns)
+        self._table(_title("Fills", page, len(page["trades"])), page["trades"], columns)
 
     def _positions(self) -> None:
-        facts = self.desk.read("/v1/portfolio")
+        facts = self.desk.read_as(Portfolio, "/v1/portfolio")
         columns = {"symbol": "symbol", "shares": "quantity", "average": "avgPrice"}
         columns |= {"mark": "lastPrice", "value": "value", "unrealized": "unrealizedPnL"}
         self._table(f"Positions of {facts['account']}", facts["holdings"], columns)
-        sums = {"cash": "cashBalance", "total": "totalValue", "today": "dayPnL"}
-        sums["buying power"] = "buyingPower"
-        tell(", ".join(f"{name} {facts[key]}" for name, key in sums.items() if facts[key]))
+        sums = {
+            "cash": facts["cashBalance"],
+            "total": facts["totalValue"],
+            "today": facts["dayPnL"],
+            "buying power": facts["buyingPower"],
+        }
+        tell(", ".join(f"{name} {amount}" for name, amount in sums.items() if amount))
         if facts["call"]:
             tell(f"MARGIN CALL: {', '.join(f'{k} {v}' for k, v in facts['call'].items() if v)}")
 
-    def _market(self, kind: str, word: str, query: str = "") -> dict[str, Any]:
-        return self.desk.read(f"/v1/{kind}/{quote(self._symbol(word), safe='')}{query}")
+    def _market(self, shape: type[_Shape], kind: str, word: str, query: str = "") -> _Shape:
+        return self.desk.read_as(shape, f"/v1/{kind}/{quote(self._symbol(word), safe='')}{query}")
 
     def _book(self, word: str, depth: str = "5") -> None:
-        print_book(self._market("book", word, f"?depth={language.quantity(depth)}"))
+        print_book(self._market(BookJson, "book", word, f"?depth={language.quantity(depth)}"))
 
     def _quote(self, word: str) -> None:
-        facts = self._market("quotes", word)
+        facts = self._market(QuoteJson, "quotes", word)
         sides = (
-            f"{side} {facts[side]} for {facts[f'{side}Size']:,}" if facts[side] else f"no {side}"
-            for side in ("bid", "ask")
+            f"bid {facts['bid']} for {facts['bidSize']:,}" if facts["bid"] else "no bid",
+            f"ask {facts['ask']} for {facts['askSize']:,}" if facts["ask"] else "no ask",
         )
         last = f"last {facts['last'] or 'none'}, volume {facts['volume']:,}"
         tell(f"{facts['symbol']}: {', '.join(sides)}, {last}, {facts['tradingState'].lower()}")
 
     def _trades(self, word: str) -> None:
-        page = self._market("trades", word, f"?limit={_ROWS}")
+        page = self._market(MarketTrades, "trades", word, f"?limit={_ROWS}")
         columns = {"time": "timestamp", "price": "price", "shares": "quantity"}
         self._table(f"Trades of {page['symbol']}", page["trades"], columns)
 
-    def _table(self, title: str, rows: Sequence[Order], columns: Mapping[str, str]) -> None:
-        def cell(row: Order, key: str) -> Any:
-            return f"{row[key][:23]}Z" if key == "timestamp" else row.get(key)
+    def _table(self, title: str, rows: Sequence[Row], columns: Mapping[str, str]) -> None:
+        def cell(row: Row, key: str) -> object:
+            return f"{str(row[key])[:23]}Z" if key == "timestamp" else row.get(key)
 
         cells = [[cell(row, key) for key in columns.values()] for row in rows]
         print_table(title, [*columns], cells, lambda: self._zone)
@@ -263,6 +289,6 @@ class Session:
             return UTC
 
 
-def _title(name: str, page: Mapping[str, Any], key: str) -> str:
-    part = f", the newest {len(page[key]):,} of {page['total']:,}" if page["nextCursor"] else ""
+def _title(name: str, page: Page, count: int) -> str:
+    part = f", the newest {count:,} of {page['total']:,}" if page["nextCursor"] else ""
     return name + part + (" (MAY BE STALE: the gateway has no leader)" if page.get("stale") else "")

@@ -7,9 +7,10 @@ import contextlib
 import json
 import threading
 from collections.abc import Callable
-from typing import Any, Final
+from typing import Any, Final, cast
 
 from replicated_exchange.cluster.server.http_library import aiohttp, tcp_connector
+from replicated_exchange.exchange.console.answers import OrderUpdate, StreamMessage
 from replicated_exchange.exchange.console.gateways import Gateways
 from replicated_exchange.protocols.event_positions import Position, later
 
@@ -27,7 +28,7 @@ class Updates(threading.Thread):
     def __init__(
         self,
         gateways: Gateways,
-        on_update: Callable[[dict[str, Any]], None],
+        on_update: Callable[[OrderUpdate], None],
         on_note: Callable[[str], None],
     ) -> None:
         super().__init__(daemon=True)
@@ -63,12 +64,12 @@ class Updates(threading.Thread):
                 self._position = {}
                 self._on_note("some order updates are lost: `orders all` shows the current state")
 
-    def _take(self, message: dict[str, Any]) -> None:
+    def _take(self, message: StreamMessage) -> None:
         kind = message.get("type")
         if kind in _POSITIONS and "sequence" in message:
             self._position = {"after": later(message["sequence"], self._position.get("after", 0))}
         if kind == "ORDER_UPDATE":
-            self._on_update(message)
+            self._on_update(cast("OrderUpdate", message))
         elif kind == "CALL_UPDATE":
             self._on_note(
                 "MARGIN CALL: see `positions`" if message["call"] else "the margin call has ended"

@@ -6,13 +6,14 @@ import asyncio
 import contextlib
 import ssl
 from collections.abc import Iterator
-from typing import Any, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from replicated_exchange import native
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.members.access import OPERATOR
+from replicated_exchange.cluster.node_status import NodeStatus
 from replicated_exchange.cluster.tools import admin
-from replicated_exchange.cluster.tools.topology import LAG_S_MAX, problems, topology
+from replicated_exchange.cluster.tools.topology import LAG_S_MAX, Topology, problems, topology
 from replicated_exchange.exchange.checks.site_files import Comparison, compare_sites
 from replicated_exchange.exchange.config.differences import zone_warning
 from replicated_exchange.exchange.config.errors import ConfigError
@@ -26,9 +27,10 @@ from replicated_exchange.exchange.doctor.check import Check, Fault, of_faults, s
 from replicated_exchange.exchange.doctor.clock import ERROR_S_MAX, SET_THE_CLOCK
 from replicated_exchange.exchange.doctor.machine import Machine
 from replicated_exchange.exchange.folders.exchange_ids import configured_exchange
-from replicated_exchange.exchange.records.posttrade_status import post_trade_status
+from replicated_exchange.exchange.records.posttrade_status import PostTradeStatus, post_trade_status
 from replicated_exchange.exchange.status.pair_status import PairStatus, pair_statuses
 from replicated_exchange.exchange.wiring.running import build_labels
+from replicated_exchange.oms.queries.node_facts import exchange_facts
 
 TIMEOUT_S: Final = 3.0
 _NAMES: Final = (
@@ -44,7 +46,7 @@ _NAMES: Final = (
 )
 _NAMES_OF_SITES: Final = ("sites", "settings", "records", "files")
 
-Statuses = dict[int, dict[str, Any]]
+Statuses = dict[int, NodeStatus]
 
 
 class Seen(NamedTuple):
@@ -57,7 +59,7 @@ class Seen(NamedTuple):
     """The reason that each of these processes gives."""
     builds: dict[str, dict[str, str]]
     """The labels of exchange_build_info by process."""
-    waiting_records: dict[str, Any] | None = None
+    waiting_records: PostTradeStatus | None = None
     """The status of the post-trade process, if this site waits."""
     files: Comparison = Comparison(unknown="no node answers")
     pairs: list[PairStatus] | None = None
@@ -80,7 +82,7 @@ async def _look(machine: Machine) -> Seen:
     config = machine.config
     others = [each for each in config.processes() if each.kind is not NODE]
     answers, reasons, builds = await asyncio.gather(
-        admin.ask_each(Nodes(config).addresses, "status", TIMEOUT_S, _tls(machine)),
+        admin.status_of_each(Nodes(config).addresses, TIMEOUT_S, _tls(machine)),
         asyncio.gather(
             *(readiness(each.http, TIMEOUT_S, has_https=has_https(config, each)) for each in others)
         ),
@@ -111,10 +113,10 @@ async def _pairs(machine: Machine, statuses: Statuses) -> list[PairStatus] | Non
     return await pair_statuses(machine.config, leader.get("clients_with_spare", ()))
 
 
-async def _waiting_records(machine: Machine, statuses: Statuses) -> dict[str, Any] | None:
+async def _waiting_records(machine: Machine, statuses: Statuses) -> PostTradeStatus | None:
     here, address = machine.config.sites.here, machine.config.addresses.posttrade
-    newest: Any = max(statuses.values(), key=lambda one: one.get("event_seq", 0), default={})
-    if address is None or not here or newest.get("active_site", here) == here:
+    newest = max(statuses.values(), key=lambda one: one.get("event_seq", 0), default=None)
+    if address is None or not here or newest is None or newest.get("active_site", here) == here:
         return None
     events = newest.get("event_seq", 0), newest.get("event_gaps", ())
     return await post_trade_status(machine.config, *events, waits=True)
@@ -148,7 +150,7 @@ def judge(machine: Machine, seen: Seen) -> Iterator[Check]:
         yield of_faults("peers.identity", _identity(machine, seen.statuses), agreed)
         yield of_faults("peers.clocks", _clocks(seen.statuses), "the nodes agree within 1 ms")
     yield _versions(seen)
-    yield _calendar(machine, seen.statuses.get(leader or 0, {}))
+    yield _calendar(machine, seen.statuses.get(leader or 0))
     yield from sites.checks(machine, seen.statuses)
     yield sites.records(seen.waiting_records)
     yield sites.files(seen.files)
@@ -190,7 +192,7 @@ def _quorum(statuses: Statuses, count: int) -> Iterator[Fault]:
         yield Fault(f"{voters} of {count} nodes can vote: one more failure stops trading", remedy)
 
 
-def _observers(members: dict[str, Any]) -> Check:
+def _observers(members: Topology) -> Check:
     name, observers = "peers.observers", members["observers"]
     if all(each["connected"] is None for each in observers):
         return skipped(name, "no voter answers" if observers else "the exchange has none")
@@ -224,8 +226,9 @@ def _clocks(statuses: Statuses) -> Iterator[Fault]:
             yield Fault(text, SET_THE_CLOCK)
 
 
-def _calendar(machine: Machine, leader: dict[str, Any]) -> Check:
-    name, zone = "peers.calendar", leader.get("time_zone")
+def _calendar(machine: Machine, leader: NodeStatus | None) -> Check:
+    name = "peers.calendar"
+    zone = None if leader is None else exchange_facts(leader).get("time_zone")
     if zone is None:
         return skipped(name, "no leader reports its time zone")
     found, _, remedy = zone_warning(machine.config, zone).rpartition(": ")

@@ -3,21 +3,22 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
-from typing import Any, Final
+from typing import Final
 
+from replicated_exchange.cluster.node_status import NodeStatus
 from replicated_exchange.cluster.sites.safety import facts_of, value_text
 from replicated_exchange.exchange.checks.site_files import REMEDY, Comparison
 from replicated_exchange.exchange.config.process_table import MARKET_DATA, WITNESS
 from replicated_exchange.exchange.config.sites import waiting_text
 from replicated_exchange.exchange.doctor.check import Check, Fault, of_faults, skipped
 from replicated_exchange.exchange.doctor.machine import Machine
-from replicated_exchange.exchange.records.posttrade_status import post_trade_lines
+from replicated_exchange.exchange.records.posttrade_status import PostTradeStatus, post_trade_lines
 from replicated_exchange.exchange.terminal.output import joined
 
 _START: Final = "Start each, read data/log/NAME.log on its machine, and allow its HTTP port."
 _WARNING: Final = "WARNING: "
 
-Statuses = Mapping[int, Mapping[str, Any]]
+Statuses = Mapping[int, NodeStatus]
 
 
 def processes(
@@ -70,7 +71,7 @@ def checks(machine: Machine, statuses: Statuses) -> Iterator[Check]:
         yield skipped("peers.settings", "the release of the nodes does not report them")
 
 
-def records(waiting: dict[str, Any] | None) -> Check:
+def records(waiting: PostTradeStatus | None) -> Check:
     """`waiting` is the status of the post-trade process of a waiting site."""
     name = "peers.records"
     if waiting is None:
@@ -105,7 +106,9 @@ def _sites(machine: Machine, statuses: Statuses) -> Iterator[Fault]:
         )
         yield Fault(f"site {name} is active for node {nodes}", remedy)
     if cut_off := [
-        n for n, one in statuses.items() if not one.get("witness", {}).get("reachable", 1)
+        node
+        for node, one in statuses.items()
+        if "witness" in one and not one["witness"]["reachable"]
     ]:
         remedy = (
             "Start the witness, and allow addresses.witness from both sites: a promotion needs it."
@@ -126,11 +129,12 @@ def _settings(machine: Machine, statuses: Statuses) -> Iterator[Fault]:
     remedy = (
         "Correct the file and restart its nodes, or change the exchange with `exchange site set`."
     )
-    written = facts_of(config.sites.safety(config.addresses.witness))
+    written: Mapping[str, object] = facts_of(config.sites.safety(config.addresses.witness))
     for status in statuses.values():
         for sentence in status.get("files_that_differ", ()):
             yield Fault(sentence.partition(". ")[0], remedy)
-        for key, value in status.get("site_settings", {}).items():
+        held: Mapping[str, object] = status.get("site_settings") or {}
+        for key, value in held.items():
             if written.get(key, value) != value:
                 found = f"this file has {key} = {value_text(written[key])}"
                 yield Fault(f"{found}, but the exchange has {value_text(value)}", remedy)

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Sequence
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import NamedTuple, TypedDict
 
 from replicated_exchange.cluster.codec import batch_payload
 from replicated_exchange.cluster.replication.replica import Replica
@@ -19,6 +19,7 @@ from replicated_exchange.cluster.tools.verify import verify
 from replicated_exchange.exchange.service.replicated import ExchangeService
 from replicated_exchange.matching.order_book import OrderBook
 from replicated_exchange.matching.types import Side
+from replicated_exchange.oms import wire
 from replicated_exchange.oms.events import EventKind, OrderAccepted
 from replicated_exchange.oms.state.order_state import Order
 
@@ -59,20 +60,35 @@ def replay_journal(folder: Path, last_index: int) -> ReplayedJournal:
             continue
         for event in replica.apply(index, term, payload).events:
             if event[0] == EventKind.ORDER_ACCEPTED:
-                order = OrderAccepted(*event)
+                order = wire.read(OrderAccepted, event)
                 accepted[(order.owner, order.cl_ord_id)] += 1
     return ReplayedJournal(replica.next_event_seq - 1, replica.service.state_hash(), accepted)
 
 
-def describe(rebuilt: Rebuilt) -> dict[str, Any]:
+class StateFacts(TypedDict):
+    event_seq: int
+    log_index: int
+    term: int
+    time_ns: int
+    state_hash: str
+    snapshot_index: int
+    replayed_entries: int
+    applied_commands: int
+    sessions: int
+    open_orders: int
+    books: list[list[str | int | None]]
+
+
+def describe(rebuilt: Rebuilt) -> StateFacts:
     """The output of `exchange recovery replay`: plain values, for JSON and for a table. Prices are
     in ten-thousandths; a book is [symbol, bids, asks, best bid, best ask], orders counted."""
     service = rebuilt.replica.service
     state = service.state
+    _, log_index, term = rebuilt.entry
     return {
         "event_seq": rebuilt.replica.next_event_seq - 1,
-        "log_index": rebuilt.entry[1],
-        "term": rebuilt.entry[2],
+        "log_index": log_index,
+        "term": term,
         "time_ns": rebuilt.replica.last_time_ns,
         "state_hash": service.state_hash(),
         "snapshot_index": rebuilt.base_index,
@@ -84,7 +100,7 @@ def describe(rebuilt: Rebuilt) -> dict[str, Any]:
     }
 
 
-def _book(symbol: str, book: OrderBook[Order]) -> list[Any]:
+def _book(symbol: str, book: OrderBook[Order]) -> list[str | int | None]:
     bids, asks = list(book.orders(Side.BUY)), list(book.orders(Side.SELL))
     best = [orders[0].price if orders else None for orders in (bids, asks)]
     return [symbol, len(bids), len(asks), *best]

@@ -6,10 +6,11 @@ In a query, `@` stands for the selector of the chosen exchange, and `~` for the 
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import Any, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from replicated_exchange.cluster.tools.topology import LAG_S_MAX
 from replicated_exchange.exchange.config.process_table import PROCESSES
+from replicated_exchange.exchange.monitoring import grafana
 from replicated_exchange.exchange.monitoring.rules import AVAILABILITY, seconds_in
 
 _SOURCE: Final = {"type": "prometheus", "uid": "${datasource}"}
@@ -333,7 +334,7 @@ _OF_PARTITIONS: Final = (
 # fmt: on
 
 
-def dashboards(*, has_partitions: bool = False) -> Iterator[tuple[str, dict[str, Any]]]:
+def dashboards(*, has_partitions: bool = False) -> Iterator[tuple[str, grafana.Dashboard]]:
     """The name and the JSON model of each dashboard. With partitions, one compares them, and each
     other shows the chosen one."""
     for name, (title, panels) in DASHBOARDS.items():
@@ -356,16 +357,14 @@ def _of_one_partition(panel: Panel) -> Panel:
 
 def _dashboard(
     name: str, title: str, panels: tuple[Panel, ...], *, chooses_partition: bool = False
-) -> dict[str, Any]:
-    source: dict[str, Any]
-    source = {"name": "datasource", "label": "Source", "type": "datasource", "query": "prometheus"}
-    exchange = {"name": "exchange", "label": "Exchange", "type": "query", "datasource": _SOURCE}
-    values = {"query": 'label_values(up{job="exchange"}, exchange)', "refresh": 2, "sort": 1}
-    variables = [source, exchange | values]
+) -> grafana.Dashboard:
+    variables: list[grafana.Variable] = [
+        {"name": "datasource", "label": "Source", "type": "datasource", "query": "prometheus"},
+        _variable("exchange", 'label_values(up{job="exchange"}, exchange)'),
+    ]
     if chooses_partition:
         query = 'label_values(up{exchange="$exchange"}, partition)'
-        own = {"name": "partition", "label": "Partition", "query": query}
-        variables.append(exchange | values | own)
+        variables.append(_variable("partition", query))
     return {
         "uid": f"exchange-{name}",
         "title": title,
@@ -376,15 +375,32 @@ def _dashboard(
         "refresh": "10s",
         "time": {"from": "now-1h", "to": "now"},
         "links": [
-            {"type": "dashboards", "title": "Exchange", "tags": ["exchange"]}
-            | {"includeVars": True, "keepTime": True}
+            {
+                "type": "dashboards",
+                "title": "Exchange",
+                "tags": ["exchange"],
+                "includeVars": True,
+                "keepTime": True,
+            }
         ],
         "templating": {"list": variables},
         "panels": list(_laid_out(panels)),
     }
 
 
-def _laid_out(panels: tuple[Panel, ...]) -> Iterator[dict[str, Any]]:
+def _variable(name: str, query: str) -> grafana.Variable:
+    return {
+        "name": name,
+        "label": name.capitalize(),
+        "type": "query",
+        "datasource": _SOURCE,
+        "query": query,
+        "refresh": 2,
+        "sort": 1,
+    }
+
+
+def _laid_out(panels: tuple[Panel, ...]) -> Iterator[grafana.PlacedPanel]:
     """Six figures, two graphs or a table fill a row."""
     x = y = 0
     for number, panel in enumerate(panels, 1):
@@ -394,24 +410,30 @@ def _laid_out(panels: tuple[Panel, ...]) -> Iterator[dict[str, Any]]:
         y += 0 if x else height
 
 
-def _model(panel: Panel) -> dict[str, Any]:
+def _model(panel: Panel) -> grafana.PanelModel:
     is_instant = panel.kind in (_FIGURE, _TABLE)
-    targets = [
-        {"refId": chr(ord("A") + place), "expr": _expanded(query), "legendFormat": legend}
-        | {"instant": is_instant, "range": not is_instant}
-        | ({"format": "table"} if panel.kind == _TABLE else {})
-        for place, (legend, query) in enumerate(panel.queries.items())
-    ]
-    defaults: dict[str, Any] = {"unit": panel.unit}
+    targets = []
+    for place, (legend, query) in enumerate(panel.queries.items()):
+        target: grafana.Query = {
+            "refId": chr(ord("A") + place),
+            "expr": _expanded(query),
+            "legendFormat": legend,
+            "instant": is_instant,
+            "range": not is_instant,
+        }
+        if panel.kind == _TABLE:
+            target["format"] = "table"
+        targets.append(target)
+    defaults: grafana.FieldDefaults = {"unit": panel.unit}
     if panel.decimals is not None:
         defaults["decimals"] = panel.decimals
-    extra: dict[str, Any] = {}
+    extra: grafana.Transformations = {}
     if panel.kind == _FIGURE:
         defaults["thresholds"] = {"mode": "absolute", "steps": _steps(*panel.good)}
     elif panel.kind == _STATES:  # with colors by thresholds, the bars would show those as text
         defaults["color"] = {"mode": "fixed", "fixedColor": "text"}
     elif panel.kind == _TABLE:
-        columns = {
+        columns: dict[str, dict[str, bool | int | str]] = {
             "excludeByName": {"Time": True, "Value": True},
             "indexByName": {name: place for place, name in enumerate(_ALERT_COLUMNS)},
             "renameByName": {"alertname": "alert"},
@@ -419,12 +441,13 @@ def _model(panel: Panel) -> dict[str, Any]:
         extra["transformations"] = [{"id": "organize", "options": columns}]
     if panel.words:
         colors = "red" if panel.good[0] else "blue", "green"
-        options = {
+        options: dict[str, dict[str, str | int]] = {
             str(value): {"text": word, "color": colors[value], "index": value}
             for value, word in enumerate(panel.words)
         }
         defaults["mappings"] = [{"type": "value", "options": options}]
-    return extra | {
+    return {
+        **extra,
         "type": panel.kind,
         "title": panel.title,
         "description": panel.description,
@@ -434,7 +457,7 @@ def _model(panel: Panel) -> dict[str, Any]:
     }
 
 
-def _steps(least: float | None, below: float | None) -> list[dict[str, Any]]:
+def _steps(least: float | None, below: float | None) -> list[grafana.Step]:
     steps: list[tuple[float | None, str]] = [(None, "text")]
     if least is not None:
         steps = [(None, "red"), (least, "green")]

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from ipaddress import ip_address
 from pathlib import PurePath
-from typing import Any, Final, NamedTuple
+from typing import Final, NamedTuple, TypedDict
 
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.config.process_table import OPERATIONS, Process
@@ -91,7 +91,22 @@ def watched(config: Config, *other_sites: Config) -> list[Target]:
     ]
 
 
-def targets(watched: Sequence[Target], name: str) -> list[dict[str, Any]]:
+class TargetGroup(TypedDict):
+    targets: list[str]
+    labels: dict[str, str]
+
+
+class ScrapeJob(TypedDict):
+    job_name: str
+    scrape_interval: str
+    static_configs: list[TargetGroup]
+
+
+class ScrapeConfig(TypedDict):
+    scrape_configs: list[ScrapeJob]
+
+
+def targets(watched: Sequence[Target], name: str) -> list[TargetGroup]:
     """One group for each process, as both static_configs and file_sd_configs take them."""
     return [
         {
@@ -126,14 +141,18 @@ def _is_loopback(host: str) -> bool:
         return host == "localhost"
 
 
-def scrape_config(watched: Sequence[Target], name: str, interval_s: int) -> dict[str, Any]:
+def scrape_config(watched: Sequence[Target], name: str, interval_s: int) -> ScrapeConfig:
     """A job for an existing Prometheus. Job names must differ, and the rules select job="exchange",
     so the targets get that label."""
     groups = targets(watched, name)
     for group in groups:
         group["labels"]["job"] = "exchange"
-    job = {"job_name": f"exchange-{name}", "scrape_interval": f"{interval_s}s"}
-    return {"scrape_configs": [job | {"static_configs": groups}]}
+    job: ScrapeJob = {
+        "job_name": f"exchange-{name}",
+        "scrape_interval": f"{interval_s}s",
+        "static_configs": groups,
+    }
+    return {"scrape_configs": [job]}
 
 
 def files(watched: Sequence[Target], setup: Setup) -> Iterator[File]:
@@ -142,7 +161,7 @@ def files(watched: Sequence[Target], setup: Setup) -> Iterator[File]:
     yield File(f"targets/{setup.name}.json", _json(targets(watched, setup.name)))
     rules = rule_file(setup.runbooks)
     rules["groups"] = [
-        {"name": group["name"], "interval": f"{setup.interval_s}s"} | group
+        {"name": group["name"], "interval": f"{setup.interval_s}s", "rules": group["rules"]}
         for group in rules["groups"]
     ]
     yield File(RULES, yaml_text(rules, _GENERATED))
@@ -154,7 +173,7 @@ def files(watched: Sequence[Target], setup: Setup) -> Iterator[File]:
         yield File(f"{DASHBOARDS}/{name}.json", _json(model))
 
 
-def yaml_text(document: dict[str, Any], comment: str = "") -> str:
+def yaml_text(document: Mapping[str, object], comment: str = "") -> str:
     """The text of a file that starts with the lines of `comment`."""
     import yaml  # noqa: PLC0415  slow to load
 
@@ -176,7 +195,7 @@ def _json(value: object) -> str:
     return json.dumps(value, indent=1) + "\n"
 
 
-def _prometheus(setup: Setup) -> dict[str, Any]:
+def _prometheus(setup: Setup) -> Mapping[str, object]:
     job = {"job_name": "exchange", "scrape_interval": f"{setup.interval_s}s"}
     return {
         "rule_files": [RULES],
@@ -185,7 +204,7 @@ def _prometheus(setup: Setup) -> dict[str, Any]:
     }
 
 
-def _alertmanager() -> dict[str, Any]:
+def _alertmanager() -> Mapping[str, object]:
     urgent = {"group_wait": "2s", "group_interval": "1m", "repeat_interval": "30m"}
     return {
         "route": {
@@ -206,7 +225,7 @@ def _alertmanager() -> dict[str, Any]:
     }
 
 
-def _provisioning(setup: Setup) -> dict[str, dict[str, Any]]:
+def _provisioning(setup: Setup) -> dict[str, Mapping[str, object]]:
     source = {"name": "Exchange", "uid": "exchange", "type": "prometheus", "access": "proxy"}
     place = {"url": f"http://{setup.prometheus}"}
     interval = {"jsonData": {"timeInterval": f"{setup.interval_s}s"}}

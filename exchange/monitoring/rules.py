@@ -13,7 +13,7 @@ from __future__ import annotations
 import re
 import textwrap
 from collections.abc import Iterator
-from typing import Any, Final, NamedTuple
+from typing import Final, NamedTuple, NotRequired, TypedDict
 
 from replicated_exchange.cluster.tools.topology import LAG_S_MAX
 from replicated_exchange.gateway.relay.problems import BEHIND_S_MAX
@@ -747,10 +747,37 @@ SUPERSEDED: Final = {
 """While the first alert fires, Alertmanager does not send the others for the same partition."""
 
 
-def rule_file(runbooks: str = RUNBOOKS) -> dict[str, Any]:
+class RecordingRule(TypedDict):
+    record: str
+    expr: str
+
+
+AlertRule = TypedDict(
+    "AlertRule",
+    {
+        "alert": str,
+        "expr": str,
+        "for": str,
+        "labels": dict[str, str],
+        "annotations": dict[str, str],
+    },
+)
+
+
+class RuleGroup(TypedDict):
+    name: str
+    interval: NotRequired[str]
+    rules: list[RecordingRule | AlertRule]
+
+
+class RuleFile(TypedDict):
+    groups: list[RuleGroup]
+
+
+def rule_file(runbooks: str = RUNBOOKS) -> RuleFile:
     """The content of the rule file. `runbooks` is the address of docs/operate/runbooks.md. One
     group has all rules, so an alert sees the recordings of the same moment."""
-    rules: list[dict[str, Any]] = [
+    rules: list[RecordingRule | AlertRule] = [
         {"record": name, "expr": _by_partition(_tidy(query))} for name, query in _recordings()
     ]
     for alert in ALERTS:
@@ -759,8 +786,13 @@ def rule_file(runbooks: str = RUNBOOKS) -> dict[str, Any]:
             query, summary = _by_partition(query), _PARTITION + summary
         annotations = {"summary": summary, "runbook_url": f"{runbooks}#{alert.runbook}"}
         rules.append(
-            {"alert": alert.name, "expr": query, "for": alert.holds}
-            | {"labels": {"severity": alert.severity}, "annotations": annotations}
+            {
+                "alert": alert.name,
+                "expr": query,
+                "for": alert.holds,
+                "labels": {"severity": alert.severity},
+                "annotations": annotations,
+            }
         )
     return {"groups": [{"name": "exchange", "rules": rules}]}
 

@@ -15,7 +15,7 @@ import json
 import socket
 from collections.abc import AsyncIterator, Awaitable, Callable
 from pathlib import Path
-from typing import Any
+from typing import Any, TypedDict
 
 from replicated_exchange.gateway.control import Refused, bind_privately, short_name
 
@@ -81,6 +81,15 @@ async def serving(
             path.unlink(missing_ok=True)
 
 
+class _Answer(TypedDict, total=False):
+    """A line of `exchange up`. The request decides which keys it has."""
+
+    problem: str
+    pid: int
+    added: list[str]
+    removed: list[str]
+
+
 class SupervisorLink:
     """A connection to `exchange up`. Constructor and requests raise OSError and Refused."""
 
@@ -99,7 +108,7 @@ class SupervisorLink:
         """Return the pid of the new process."""
         self._lines.write(_line(process=process, program=program))
         self._lines.flush()
-        return int(self._answer()["pid"])
+        return self._answer()["pid"]
 
     def apply_web_gateways(self) -> tuple[list[str], list[str]]:
         """Run the web gateways that the file has now. Return those added, and those removed."""
@@ -119,10 +128,10 @@ class SupervisorLink:
         with contextlib.suppress(OSError):
             self._lines.close()
 
-    def _answer(self) -> dict[str, Any]:
+    def _answer(self) -> _Answer:
         if not (line := self._lines.readline()):
             raise Refused("`exchange up` has ended")
-        answer: dict[str, Any] = json.loads(line)
+        answer: _Answer = json.loads(line)
         if "problem" in answer:
             raise Refused(answer["problem"])
         return answer

@@ -5,9 +5,10 @@ from __future__ import annotations
 import re
 from collections.abc import Sequence
 from pathlib import Path
-from typing import Any, Final
+from typing import Final
 
 from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.node_status import NodeStatus
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.machine.processes import find_process, has_started
 from replicated_exchange.exchange.roll.control import SupervisorLink
@@ -75,7 +76,7 @@ class Supervised(_Direct):
             raise RollStopped(f"`exchange up` does not answer: {error}") from error
 
     def wait_for(self, name: str) -> None:
-        def not_restarted(status: dict[str, Any]) -> str:
+        def not_restarted(status: NodeStatus | None) -> str:
             if not Path(f"/proc/{self._pid}").exists():
                 log = self._config.data_dir / "log" / f"{name}.log"
                 raise RollStopped(
@@ -113,8 +114,8 @@ class Commanded(_Direct):
         output_of(words, self._steps.timeout_s)
 
     def wait_for(self, name: str) -> None:
-        def not_restarted(status: dict[str, Any]) -> str:
-            if status.get("uptime_s", 0.0) > system.monotonic() - self._begun_s:
+        def not_restarted(status: NodeStatus | None) -> str:
+            if status and status.get("uptime_s", 0.0) > system.monotonic() - self._begun_s:
                 return "the old process still runs, so the command has not restarted it"
             return ""
 

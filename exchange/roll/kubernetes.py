@@ -8,9 +8,10 @@ import json
 import re
 from collections.abc import Sequence
 from contextlib import suppress
-from typing import Any, Final
+from typing import Final, Literal, overload
 
 from replicated_exchange.exchange.connections.pairs import doubted_in, holds_name
+from replicated_exchange.exchange.roll.kubernetes_objects import Pod, StatefulSet
 from replicated_exchange.exchange.roll.platform import (
     CommandFailed,
     RollStopped,
@@ -29,19 +30,19 @@ _POLL_S: Final = 1.0
 _COMMAND_S: Final = 60.0
 
 
-def _is_ready(pod: dict[str, Any]) -> bool:
+def _is_ready(pod: Pod) -> bool:
     conditions = pod["status"].get("conditions", ())
     return any((each["type"], each["status"]) == ("Ready", "True") for each in conditions)
 
 
-def _kind_of(pod: dict[str, Any]) -> tuple[int, str]:
+def _kind_of(pod: Pod) -> tuple[int, str]:
     """The partition and the kind of a pod. The component of a further partition is p1-node."""
     found = re.fullmatch(r"(?:p(\d)-)?(.*)", pod["metadata"]["labels"][_COMPONENT])
     assert found is not None, "the pattern takes any text"
     return int(found[1] or 0), found[2]
 
 
-def _scaled_down(sets: list[dict[str, Any]]) -> set[str]:
+def _scaled_down(sets: list[StatefulSet]) -> set[str]:
     """The names of the pods that an autoscaler could start, and does not want now."""
     return {
         f"{each['metadata']['name']}-{number + 1}"
@@ -88,7 +89,7 @@ class Kubernetes:
                 f"namespace {self._namespace} has no exchange with the release name {self._release}"
             )
 
-        def rank(pod: dict[str, Any]) -> tuple[Any, ...]:
+        def rank(pod: Pod) -> tuple[tuple[bool, bool, int], int, str, bool, str]:
             """A pod that is not ready comes first, because the budget lets no other one stop.
             That also puts a waiting spare before the pod that serves. The nodes of all partitions
             come before the other processes, and home is last among both."""
@@ -123,7 +124,8 @@ class Kubernetes:
         if other := self._other_of_pair(name):
             unsafe = f"it was not safe to stop {name}"
             wait_until(lambda: self._spare_obstacle(name, other), unsafe, self._timeout_s, _POLL_S)
-        self._old_uid = self._pod(name).get("metadata", {}).get("uid", "")
+        old = self._pod(name)
+        self._old_uid = old["metadata"].get("uid", "") if old else ""
         path = f"/api/v1/namespaces/{self._namespace}/pods/{name}/eviction"
         eviction = {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": name}}
 
@@ -166,7 +168,7 @@ class Kubernetes:
         other = own.removesuffix("-spare") if own.endswith("-spare") else f"{own}-spare"
         return f"{other}-{number}" if other in self._sets else ""
 
-    def _is_well(self, pod: dict[str, Any]) -> bool:
+    def _is_well(self, pod: Pod) -> bool:
         if _is_ready(pod) or not self._other_of_pair(pod["metadata"]["name"]):
             return _is_ready(pod)
         return waits_in_order(self._reason(pod))
@@ -183,7 +185,7 @@ class Kubernetes:
             return f"{other} cannot be asked: {error}"
         return obstacle_to_takeover(other, self._reason(spare), doubted)
 
-    def _reason(self, pod: dict[str, Any]) -> str:
+    def _reason(self, pod: Pod) -> str:
         """As http_client.readiness."""
         try:
             self._page(pod, "/readyz")
@@ -191,7 +193,7 @@ class Kubernetes:
             return error.said.partition("status 503: ")[2] or "no answer"
         return ""
 
-    def _page(self, pod: dict[str, Any], path: str) -> str:
+    def _page(self, pod: Pod, path: str) -> str:
         [port] = (one for one in pod["spec"]["containers"][0]["ports"] if one["name"] == "http")
         url = f"http://127.0.0.1:{port['containerPort']}{path}"
         return self._kubectl("exec", pod["metadata"]["name"], "--", "exchange", "healthcheck", url)
@@ -199,7 +201,11 @@ class Kubernetes:
     def _kubectl(self, *words: str, stdin: str = "") -> str:
         return output_of(["kubectl", f"--namespace={self._namespace}", *words], _COMMAND_S, stdin)
 
-    def _get(self, kind: str) -> list[dict[str, Any]]:
+    @overload
+    def _get(self, kind: Literal["pods"]) -> list[Pod]: ...
+    @overload
+    def _get(self, kind: Literal["statefulsets"]) -> list[StatefulSet]: ...
+    def _get(self, kind: str) -> list[Pod] | list[StatefulSet]:
         selector = (
             f"app.kubernetes.io/name=exchange,app.kubernetes.io/instance={self._release},"
             f"{_COMPONENT},{_COMPONENT}!=operator"
@@ -207,6 +213,7 @@ class Kubernetes:
         listed = self._kubectl("get", kind, f"--selector={selector}", "--output=json")
         return list(json.loads(listed)["items"])
 
-    def _pod(self, name: str) -> dict[str, Any]:
+    def _pod(self, name: str) -> Pod | None:
         found = self._kubectl("get", "pod", name, "--ignore-not-found", "--output=json")
-        return dict(json.loads(found or "{}"))
+        pod: Pod | None = json.loads(found) if found else None
+        return pod

@@ -5,11 +5,12 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Callable, Collection, Sequence
-from typing import Any, Final
+from typing import Final
 
 from replicated_exchange.cluster.errors import no_node_answers
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.monitoring.status import CLOSE_ENTRIES
+from replicated_exchange.cluster.node_status import NodeStatus
 from replicated_exchange.cluster.tools import admin
 from replicated_exchange.exchange.checks.active_rules import OldProgram, require_known
 from replicated_exchange.exchange.config.file import Config
@@ -46,27 +47,27 @@ _ANSWER_S: Final = 2.0
 _LATE_ANSWER_S: Final = 10.0
 """If no node answers in time, this machine may be the slow one."""
 
-Statuses = dict[int, dict[str, Any]]
+Statuses = dict[int, NodeStatus]
 
 
 def statuses_of(config: Config) -> Statuses:
     """The status of each node that answers. Raises Unreachable if none does."""
     for timeout_s in (_ANSWER_S, _LATE_ANSWER_S):
-        asking = Nodes.for_anybody(config).call(admin.ask_each, "status", timeout_s)
+        asking = Nodes.for_anybody(config).call(admin.status_of_each, timeout_s)
         answers = system.run(asking)
         if found := {node: one for node, one in answers.items() if isinstance(one, dict)}:
             return without_aliases(found)
     raise admin.Unreachable(config.labelled(no_node_answers(answers.values())))
 
 
-def _is_observer(status: dict[str, Any]) -> bool:
-    return bool(status["role"] == "observer")
+def _is_observer(status: NodeStatus) -> bool:
+    return status["role"] == "observer"
 
 
 def voters_of(statuses: Statuses, configured: Sequence[int]) -> Sequence[int]:
     """The nodes that vote, by the leader's knowledge."""
-    voters: Sequence[int] = statuses.get(leader_of(statuses) or 0, {}).get("voters", configured)
-    return voters
+    leader = statuses.get(leader_of(statuses) or 0)
+    return configured if leader is None else leader.get("voters", configured)
 
 
 def active_rules(statuses: Statuses) -> int | None:
@@ -213,10 +214,10 @@ class Steps:
         return obstacle_to_takeover(other.name, reasons[other.name], doubted)
 
     def wait_for(
-        self, name: str, not_restarted: Callable[[dict[str, Any]], str] | None = None
+        self, name: str, not_restarted: Callable[[NodeStatus | None], str] | None = None
     ) -> None:
         """Wait until a process is ready to serve, or to take over. `not_restarted` is asked first,
-        with the status of a node or an empty one; it returns why this is not the new process, or
+        with the status of a node or None; it returns why this is not the new process, or
         raises RollStopped."""
         process = self._find(name)
 
@@ -225,7 +226,7 @@ class Steps:
             if process.kind is NODE:
                 with contextlib.suppress(admin.Unreachable):
                     statuses = statuses_of(self.config)
-            if not_restarted and (problem := not_restarted(statuses.get(process.number, {}))):
+            if not_restarted and (problem := not_restarted(statuses.get(process.number))):
                 return problem
             if process.kind is NODE:
                 return obstacle_of(process.number, statuses)
@@ -237,8 +238,10 @@ class Steps:
         self._wait(obstacle, f"{name} has not become ready")
 
     def _site_waits(self) -> bool:
-        statuses, here = statuses_of(self.config), self.config.sites.here
-        return bool(statuses.get(leader_of(statuses) or 0, {}).get("active_site", here) != here)
+        here = self.config.sites.here
+        statuses = statuses_of(self.config)
+        leader = statuses.get(leader_of(statuses) or 0)
+        return leader is not None and leader.get("active_site", here) != here
 
     def _find(self, name: str) -> Process:
         chosen([each.name for each in self.config.processes()], [name])

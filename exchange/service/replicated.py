@@ -26,20 +26,35 @@ from replicated_exchange.cluster.service import (
 from replicated_exchange.exchange.service.dates import date_in, next_date
 from replicated_exchange.exchange.service.tick_search import TickSearch
 from replicated_exchange.exchange.service.user_access import UserAccess
-from replicated_exchange.oms import credentials
+from replicated_exchange.oms import credentials, wire
 from replicated_exchange.oms.commands import (
+    AddOwnKey,
+    AddPasskey,
     CatchUp,
+    ChangeOwnAddress,
     ClockTick,
+    CloseOwnAccount,
     CommandKind,
     ContinueWork,
+    CorrectChildFill,
+    FillChild,
     GatewayLost,
+    GrantRole,
+    QueryAccount,
     ReleaseOrders,
+    RemovePasskey,
+    RenamePasskey,
     ReopenMarket,
+    ResetOwnAccount,
+    RevokeOwnKey,
     SetShortDisks,
+    SetTimeZone,
     Settle,
+    UseCode,
+    UsePasskey,
     WorkBriefly,
 )
-from replicated_exchange.oms.events import EventKind, RoleGranted
+from replicated_exchange.oms.events import EventKind, NodesChangeStarted, OperatorActed, RoleGranted
 from replicated_exchange.oms.events.table import Category, kinds_of
 from replicated_exchange.oms.handlers.fair_access import next_release_ns
 from replicated_exchange.oms.operators import routing
@@ -94,17 +109,52 @@ _SMALL_PIECE_UNITS: Final = 300
 
 _DEBTORS_NAMED: Final = 10
 _FAR_MARKS_NAMED: Final = 5
-_OF_A_PASSKEY = NewCommand(6, 0, lambda command: (int(CommandKind.USE_CODE), *command[1:5], 0, b""))
-"""No code has the step 0, so the substitute changes nothing."""
-_OF_A_CUSTOMER = _OF_A_PASSKEY._replace(since=7)
+_OF_A_LOGIN: Final = (
+    *(AddPasskey, UsePasskey, RenamePasskey, RemovePasskey),
+    *(AddOwnKey, RevokeOwnKey, ChangeOwnAddress, ResetOwnAccount, CloseOwnAccount),
+)
 
 
-def _with_account(fields: int, before: NewCommand | None = None) -> NewCommand:
+def _as_wrong_code(command: Command) -> Command:
+    """No code has the step 0, so this substitute changes nothing."""
+    request = wire.read_command(command)
+    assert isinstance(request, _OF_A_LOGIN), f"{type(request).__name__} belongs to no login"
+    return wire.whole(
+        UseCode(
+            CommandKind.USE_CODE,
+            request.session,
+            request.name,
+            request.generation,
+            request.attempt_id,
+            step=0,
+            key=b"",
+        )
+    )
+
+
+def _as_empty_fill(command: Command) -> Command:
+    correction = wire.read(CorrectChildFill, command)
+    return wire.whole(
+        FillChild(
+            CommandKind.FILL_CHILD,
+            correction.session,
+            correction.venue,
+            correction.child_id,
+            correction.exec_id,
+            quantity=0,
+            price=0,
+        )
+    )
+
+
+def _with_account(earlier_fields: int, before: NewCommand | None = None) -> NewCommand:
     """A command that may end with an account. Under earlier rules each session has only one."""
-    return NewCommand(8, fields, lambda command: command[:fields], before=before)
+    return NewCommand.with_optional_fields(8, earlier_fields, before)
 
 
-_OF_A_REPLACE = _with_account(14, NewCommand(6, 13, lambda command: command[:13]))
+_OF_A_PASSKEY = NewCommand(6, substitute=_as_wrong_code)
+_OF_A_CUSTOMER = _OF_A_PASSKEY._replace(since=7)
+_OF_A_REPLACE = _with_account(14, NewCommand.with_optional_fields(6, earlier_fields=13))
 
 
 class ExchangeService(Service):
@@ -129,9 +179,9 @@ class ExchangeService(Service):
         int(CommandKind.STATE_RECEIVABLES): NewCommand(6),
         int(CommandKind.EXPECT_LEDGER): NewCommand(6),
         int(CommandKind.CHANGE_ROUND): NewCommand(6, earlier_fields=5),
-        int(CommandKind.REPORT_VENUE): NewCommand(6, 6, lambda command: command[:6]),
+        int(CommandKind.REPORT_VENUE): NewCommand.with_optional_fields(6, earlier_fields=6),
         int(CommandKind.CANCEL_ORDER): _with_account(
-            9, NewCommand(6, 8, lambda command: command[:8])
+            9, NewCommand.with_optional_fields(6, earlier_fields=8)
         ),
         int(CommandKind.REPLACE_ORDER): _OF_A_REPLACE,
         int(CommandKind.REPLACE_BY_LATE_ORDER): _OF_A_REPLACE,
@@ -142,10 +192,8 @@ class ExchangeService(Service):
         int(CommandKind.SET_SESSION_ACCOUNTS): NewCommand(8),
         int(CommandKind.NOTE_IDENTITIES): NewCommand(6),
         int(CommandKind.SET_ROUTING): NewCommand(6, earlier_fields=4),
-        int(CommandKind.FILL_CHILD): NewCommand(6, 7, lambda command: command[:7]),
-        int(CommandKind.CORRECT_CHILD_FILL): NewCommand(
-            6, 0, lambda command: (int(CommandKind.FILL_CHILD), *command[1:5], 0, 0)
-        ),
+        int(CommandKind.FILL_CHILD): NewCommand.with_optional_fields(6, earlier_fields=7),
+        int(CommandKind.CORRECT_CHILD_FILL): NewCommand(6, substitute=_as_empty_fill),
         int(CommandKind.CORRECT_FILL): NewCommand(6),
         int(CommandKind.WORK_CASE): NewCommand(6),
         int(CommandKind.ADD_USER): NewCommand(6, earlier_fields=6),
@@ -185,7 +233,9 @@ class ExchangeService(Service):
         ),
     }
     commands = SUBMITTED_COMMANDS
-    void_command = int(CommandKind.QUERY_ACCOUNT), "", 0, ""  # no session has this name
+    void_command = wire.whole(  # no session has the empty name
+        QueryAccount(CommandKind.QUERY_ACCOUNT, session="", msg_seq_num=0, request_id="")
+    )
     operator_commands = OPERATOR_COMMANDS
     queries = QUERIES
     operator_queries = OPERATOR_QUERIES
@@ -286,23 +336,42 @@ class ExchangeService(Service):
         self.state.on_grant = grant
 
     def operate(self, operation: Operation, now_ns: int, first_event_seq: int) -> Operated:
-        operator, reason, certificate, command, summary, is_grant, nodes_serial = operation
-        acted = (int(EventKind.OPERATOR_ACTED), "", operator, reason, summary)
-        events: list[Event] = [(*acted, certificate) if certificate else acted]
         state = self.state
-        if is_grant:
+        command = operation.command
+        reason = operation.reason
+        acted = OperatorActed(
+            EventKind.OPERATOR_ACTED,
+            owner="",
+            operator=operation.operator,
+            reason=reason,
+            command=operation.summary,
+            certificate=operation.certificate,
+        )
+        events: list[Event] = [wire.trimmed(acted)]
+        if operation.is_grant:
+            # The cluster's command GRANT has the fields of GrantRole under a kind of its own.
+            grant = wire.read(GrantRole, command)
             if not state.rules.lists_what_passes_alone:
-                return Operated(events, [command[1:]])
-            command = (int(CommandKind.GRANT_ROLE), *command[1:])
-        state.operator, state.certificate, state.reason = operator, certificate, reason
-        state.nodes_serial = nodes_serial
+                return Operated(events, [(grant.name, grant.role, grant.sessions)])
+            command = wire.whole(grant._replace(kind=CommandKind.GRANT_ROLE))
+        state.operator = operation.operator
+        state.certificate = operation.certificate
+        state.reason = reason
+        state.nodes_serial = operation.nodes_serial
         record = begin_record(state, command, now_ns)
         events += self.apply((command,), now_ns, first_event_seq + 1)
         if state.lost_history.gaps and command == CONFIRMING and (named := confirmation_in(reason)):
             events += self._machine.perform(partial(lost_history.confirm, gap=named[0]), now_ns)
-        granted = [RoleGranted(*each)[2:] for each in events if each[0] == EventKind.ROLE_GRANTED]
-        nodes = [each[2:] for each in events if each[0] == EventKind.NODES_CHANGE_STARTED]
-        return Operated(events, granted, tuple(end_record(state, record, events)), nodes)
+        grants = []
+        node_changes = []
+        for event in events:
+            if event[0] == EventKind.ROLE_GRANTED:
+                granted = wire.read(RoleGranted, event)
+                grants.append((granted.name, granted.role, granted.sessions))
+            elif event[0] == EventKind.NODES_CHANGE_STARTED:
+                change = wire.read(NodesChangeStarted, event)
+                node_changes.append((change.added, change.removed, change.vote))
+        return Operated(events, grants, tuple(end_record(state, record, events)), node_changes)
 
     def count_from(self, base: int) -> None:
         count_from(self.state, base)
@@ -346,7 +415,10 @@ class ExchangeService(Service):
     def first_commands(self, configured: Sequence[Command], now_ns: int) -> Sequence[Command]:
         """The first date starts before anything else happens."""
         kind = CommandKind.SET_TIME_ZONE
-        return [date_in(each[1], now_ns) if each[0] == kind else each for each in configured]
+        return [
+            date_in(wire.read(SetTimeZone, each).zone, now_ns) if each[0] == kind else each
+            for each in configured
+        ]
 
     def urgent_command(self, now_ns: int) -> Command | None:
         state = self.state
@@ -384,7 +456,8 @@ class ExchangeService(Service):
         return not has_others and _ROUTINE.issuperset(state.work.waiting)
 
     def in_small_piece(self, command: Command) -> Command:
-        is_tick, kind = command[0] == CommandKind.CLOCK_TICK, CommandKind.WORK_BRIEFLY
+        kind = CommandKind.WORK_BRIEFLY
+        is_tick = command[0] == CommandKind.CLOCK_TICK
         is_known = self.state.rules.version >= self.new_commands[kind].since
         if is_known and (is_tick or command[0] == CommandKind.CONTINUE_WORK):
             return WorkBriefly(kind, is_tick, _SMALL_PIECE_UNITS)

@@ -116,8 +116,16 @@ class TradingDays:
             if postponed or known.begins_ns[-1] > now_ns:
                 return postponed
         schedule = self.schedule_at(now_ns, after=known.last_date)
-        if schedule is None or schedule[1:] == (known.date, known.phases, known.market_hours):
+        if schedule is None or _is_scheduled(schedule, known):
             return self.calls.postpone(state, known, now_ns, clients)
         commands: list[Command] = [ClockTick(CommandKind.CLOCK_TICK)] if known.is_running else []
         coming = TradingDay(schedule.date, schedule.phases, date_before=known.last_date)
         return [*commands, schedule, *self.calls.postpone(state, coming, now_ns, clients)]
+
+
+def _is_scheduled(schedule: ScheduleTradingDay, known: TradingDay) -> bool:
+    return (
+        schedule.date == known.date
+        and schedule.phases == known.phases
+        and schedule.market_hours == known.market_hours
+    )

@@ -6,6 +6,7 @@ from replicated_exchange.cluster.members.access import Role
 from replicated_exchange.cluster.service import Event, ServiceAccess
 from replicated_exchange.gateway.records import trade_history
 from replicated_exchange.gateway.records.rows import STEPS
+from replicated_exchange.oms import wire
 from replicated_exchange.oms.events import EventKind, UsersReported
 from replicated_exchange.oms.events.clearing import OF_THE_LEDGER
 from replicated_exchange.oms.events.partitions import OF_THE_RELAY
@@ -104,6 +105,6 @@ class UserAccess(ServiceAccess):
     def for_its_owner(self, event: Event) -> Event:
         if event[0] != EventKind.USERS_REPORTED:
             return event
-        report = UsersReported(*event)  # under rules 4 it has the operators, too
+        report = wire.read(UsersReported, event)  # under rules 4 it has the operators, too
         own = tuple(row for row in report.users if User(*row).owner == report.owner)
         return tuple(report._replace(users=own))

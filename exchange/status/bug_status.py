@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import re
 from datetime import UTC, datetime
-from typing import Any, Final
+from typing import Final, TypedDict
 
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.server import bugs
@@ -19,11 +19,18 @@ _TIMEOUT_S: Final = 1.0
 _WARNING_S: Final = 24 * 3600
 
 
-async def internal_errors(config: Config) -> list[dict[str, Any]]:
+class InternalErrors(TypedDict):
+    process: str
+    count: int
+    last_s: int
+    """The time of the latest one, in seconds since 1970."""
+
+
+async def internal_errors(config: Config) -> list[InternalErrors]:
     """A row for each process that has had any since its start. A bug in a command stops a node, so
     the nodes are not asked."""
 
-    async def ask(process: Process) -> dict[str, Any]:
+    async def ask(process: Process) -> InternalErrors:
         page = await metrics_of(process.http, _TIMEOUT_S, has_https=has_https(config, process))
         count, last_s = (
             int(found[1]) if (found := re.search(rf"^{name} (\d+)$", page, re.MULTILINE)) else 0
@@ -35,7 +42,7 @@ async def internal_errors(config: Config) -> list[dict[str, Any]]:
     return [row for row in await asyncio.gather(*asked) if row["count"]]
 
 
-def bug_warnings(rows: list[dict[str, Any]]) -> list[str]:
+def bug_warnings(rows: list[InternalErrors]) -> list[str]:
     """A line for each process that has had one within a day."""
     return [
         f"WARNING: {row['process']} has had {counted(row['count'], 'internal error')}, the latest "

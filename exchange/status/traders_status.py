@@ -6,8 +6,9 @@ from __future__ import annotations
 import contextlib
 import json
 import os
+from collections.abc import Mapping
 from pathlib import Path
-from typing import Any, Final
+from typing import Final, TypedDict
 
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.server.small_files import write_file
@@ -19,6 +20,20 @@ NAME: Final = "traders"
 """Of the verb, the log and the pid file."""
 _VERSION: Final = 1
 _FRESH_S: Final = 10.0
+
+
+class TradersStatus(TypedDict):
+    pid: int
+    symbols: list[str]
+    trading: list[str]
+    """The symbols that the traders trade at present."""
+    orders: int
+    cancels: int
+    fills: int
+    shares: int
+    rejected: dict[str, int]
+    """By reason."""
+    waits_for: str
 
 
 def guard_of(config: Config, *, takes_two_operators: bool) -> str:
@@ -43,19 +58,20 @@ def status_path(config: Config) -> Path:
     return config.data_dir / "run" / f"{NAME}.status"
 
 
-def write_status(config: Config, facts: dict[str, Any]) -> None:
+def write_status(config: Config, facts: Mapping[str, object]) -> None:
     """A full disk does not stop the traders; their status then becomes stale."""
     whole = {"version": _VERSION, "pid": os.getpid(), "time_s": system.time(), **facts}
     with contextlib.suppress(OSError):
         write_file(status_path(config), json.dumps(whole).encode(), is_synced=False)
 
 
-def read_status(config: Config) -> dict[str, Any] | None:
+def read_status(config: Config) -> TradersStatus | None:
     """The facts of the traders that run on this machine; None if there are none."""
     try:
-        facts: dict[str, Any] = json.loads(status_path(config).read_bytes())
-        if facts.pop("version") != _VERSION or abs(system.time() - facts.pop("time_s")) > _FRESH_S:
+        whole = json.loads(status_path(config).read_bytes())
+        if whole.pop("version") != _VERSION or abs(system.time() - whole.pop("time_s")) > _FRESH_S:
             return None
+        facts: TradersStatus = whole
         if embedding_pid(config, NAME) is not None:
             return facts
         arguments = Path(f"/proc/{facts['pid']:d}/cmdline").read_bytes().split(b"\0")
@@ -65,7 +81,7 @@ def read_status(config: Config) -> dict[str, Any] | None:
     return facts if NAME.encode() in arguments and facts["pid"] != os.getpid() else None
 
 
-def status_line(facts: dict[str, Any]) -> str:
+def status_line(facts: TradersStatus) -> str:
     """One line for a person."""
     counts = f"{facts['orders']:,} orders, {facts['fills']:,} fills"
     doing = facts["waits_for"] and f"waiting for {facts['waits_for']}"

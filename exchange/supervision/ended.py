@@ -6,8 +6,8 @@ from collections.abc import Sequence
 from contextlib import closing
 from functools import partial
 from pathlib import Path
-from typing import Any
 
+from replicated_exchange.cluster.node_status import NodeStatus
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.machine.processes import running_pid
 from replicated_exchange.exchange.roll.control import SupervisorLink
@@ -50,7 +50,7 @@ def _start(config: Config, timeout_s: float) -> dict[str, int]:
     return pids
 
 
-def _check_alive(name: str, pid: int, status: dict[str, Any]) -> str:
+def _check_alive(name: str, pid: int, status: NodeStatus | None) -> str:
     if not Path(f"/proc/{pid}").exists():
         raise RollStopped(f"{name} has ended again: see `exchange logs {name}`")
     return ""

@@ -54,6 +54,7 @@ from replicated_exchange.exchange.terminal.partition_remedies import with_partit
 from replicated_exchange.gateway.control import Refused
 from replicated_exchange.oms.calendar import TradeDateFacts, ZoneChange
 from replicated_exchange.oms.queries import catalog
+from replicated_exchange.oms.queries.node_facts import exchange_facts
 
 _LOST_EVENTS_S = 30.0
 _PROGRESS_S = 10.0
@@ -481,8 +482,8 @@ class Supervisor:
         if not all(self._has_started(each.name) for each in nodes):
             return False
         statuses = await node_statuses({each.number: each.http for each in nodes})
-        reasons = (statuses.get(each.number, {}).get("waits_for", "") for each in nodes)
-        return all(NOT_CREATED in each for each in reasons)
+        found = (statuses.get(each.number) for each in nodes)
+        return all(status and NOT_CREATED in status.get("waits_for", "") for status in found)
 
     async def _explain_wait(self) -> None:
         """Print why the nodes elect no leader, if they know."""
@@ -539,7 +540,8 @@ class Supervisor:
     async def _unconfirmed(self, leader: int) -> bool:
         """Whether a loss of history waits for `exchange recovery confirm-restore`."""
         statuses = await node_statuses({leader: self._config.node_addresses("node_http")[leader]})
-        return bool(statuses.get(leader, {}).get("lost_history", {}).get("unconfirmed"))
+        loss = exchange_facts(statuses.get(leader) or {}).get("lost_history")
+        return bool(loss and loss["unconfirmed"])
 
     def _announce(
         self, leader: int, not_ready: list[str], seconds: float, is_unconfirmed: bool

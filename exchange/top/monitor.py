@@ -35,6 +35,16 @@ from replicated_exchange.exchange.connections.http_client import (
 from replicated_exchange.exchange.connections.nodes import Nodes
 from replicated_exchange.exchange.connections.pairs import absent_among
 from replicated_exchange.exchange.folders.exchange_ids import configured_exchange
+from replicated_exchange.exchange.top.facts import (
+    ClusterFacts,
+    Durations,
+    InstrumentRow,
+    LatencyRow,
+    MarketFacts,
+    NodeRow,
+    ProcessRow,
+    Rates,
+)
 from replicated_exchange.gateway.operations.health import leader_of
 from replicated_exchange.gateway.operations.history import Measurement
 from replicated_exchange.gateway.operations.sampler import Reading, Sampler
@@ -54,8 +64,6 @@ _MANY_INSTRUMENTS_S: Final = 10.0
 """A longer list is read only this often."""
 _ANSWER_BUCKET: Final = "_answer_seconds_bucket"
 
-Facts = dict[str, Any]
-
 
 class Monitor:
     """An operator's connection to all nodes, within `async with`. Raises ConfigError if the
@@ -65,16 +73,14 @@ class Monitor:
         self._config = config
         nodes = Nodes(config)
         self._nodes = nodes.addresses
-        self._options: Facts = {
-            "tls": nodes.tls,
-            "cluster_id": configured_exchange(config),
-        }
+        self._tls = nodes.tls
+        self._cluster_id = configured_exchange(config)
         self._others = [each for each in config.processes() if each.kind is not NODE]
         self._before = Reading(0.0, {})
         self._measured: deque[Measurement] = deque()
         self._answers: dict[str, deque[tuple[float, dict[float, float]]]] = {}
         """Recent readings of each gateway's histogram: the time, and the counts by upper edge."""
-        self._instruments: list[Facts] | None = None
+        self._instruments: list[InstrumentRow] | None = None
         self._instruments_s = 0.0
 
     async def __aenter__(self) -> Monitor:
@@ -87,9 +93,16 @@ class Monitor:
     def _connect(self) -> None:
         name = admin.tool_name()
         self._client = ClusterClient(
-            name, self._nodes, on_batch=lambda _: None, from_event_seq=0, **self._options
+            name,
+            self._nodes,
+            on_batch=lambda _: None,
+            from_event_seq=0,
+            tls=self._tls,
+            cluster_id=self._cluster_id,
         )
-        readers = partial(EventReader, name, self._nodes, **self._options)
+        readers = partial(
+            EventReader, name, self._nodes, tls=self._tls, cluster_id=self._cluster_id
+        )
         self._sampler = Sampler(self._client, self._nodes, readers)
         self._starting = asyncio.create_task(self._client.start())  # nodes answer without a leader
 
@@ -101,7 +114,7 @@ class Monitor:
 
     # --- the cluster ---
 
-    async def cluster(self) -> Facts:
+    async def cluster(self) -> ClusterFacts:
         """Nodes, processes, rates since the last call, and recent latency."""
         now, processes, _ = await asyncio.gather(
             self._sampler.read(),
@@ -121,7 +134,7 @@ class Monitor:
         return {
             "time": datetime.fromtimestamp(now.time_s, UTC).isoformat(timespec="seconds"),
             "cluster_id": next((each["cluster_id"] for each in now.nodes.values()), None),
-            "leader": leader and leader["node_id"],
+            "leader": leader["node_id"] if leader else None,
             "quorum": 2 * (followers + 1) > len(members["voters"]),
             "topology": members,
             "nodes": [self._node(each, now.nodes, measured) for each in self._nodes],
@@ -140,24 +153,30 @@ class Monitor:
             self._connect()
         if refusal or now.nodes:
             return [refusal] if refusal else []
-        answers = await admin.ask_each(self._nodes, "ping", _TIMEOUT_S, self._options["tls"])
+        answers = await admin.ask_each(self._nodes, "ping", _TIMEOUT_S, self._tls)
         return [str(each) for each in answers.values() if isinstance(each, Exception)]
 
-    def _node(self, node_id: int, nodes: Mapping[int, NodeStatus], measured: Measurement) -> Facts:
+    def _node(
+        self, node_id: int, nodes: Mapping[int, NodeStatus], measured: Measurement
+    ) -> NodeRow:
         if (status := nodes.get(node_id)) is None:
             return {"node_id": node_id, "reachable": False}
-        kept = ("role", "term", "commit_index", "event_seq", "disk_free_bytes", "uptime_s")
         commit_index = max(each["commit_index"] for each in nodes.values())
         return {
             "node_id": node_id,
             "reachable": True,
-            **{name: status.get(name) for name in kept},
+            "role": status["role"],
+            "term": status["term"],
+            "commit_index": status["commit_index"],
+            "event_seq": status["event_seq"],
+            "disk_free_bytes": status["disk_free_bytes"],
+            "uptime_s": status["uptime_s"],
             "lag": max(commit_index - status["applied_index"], 0),
             "commands_per_s": _per_s(measured, f"commands.{node_id}"),
             "fsync_p99_us": self._durations(f"fsync.{node_id}")["p99_us"],
         }
 
-    async def _process(self, process: Process) -> Facts | None:
+    async def _process(self, process: Process) -> ProcessRow | None:
         is_secure = has_https(self._config, process)
         problem = await readiness(process.http, _TIMEOUT_S, has_https=is_secure)
         if problem and await absent_among([process]):
@@ -168,22 +187,26 @@ class Monitor:
 
     # --- latency ---
 
-    def _latency(self, leader_id: int | None) -> list[Facts]:
+    def _latency(self, leader_id: int | None) -> list[LatencyRow]:
         answers = [
-            {"stage": name, **_between(readings[0][1], readings[-1][1])}
+            _stage(name, _between(readings[0][1], readings[-1][1]))
             for name, readings in self._answers.items()
             if readings and any(readings[-1][1].values())
         ]
         stages = {"commit": "commit", "apply": "apply", "fsync": f"fsync.{leader_id}"}
-        return answers + [{"stage": name, **self._durations(key)} for name, key in stages.items()]
+        return answers + [_stage(name, self._durations(key)) for name, key in stages.items()]
 
-    def _durations(self, name: str) -> Facts:
+    def _durations(self, name: str) -> Durations:
         buckets: Counter[int] = Counter()
         for measured in self._measured:
             buckets.update(measured.durations.get(name, {}))
         counts = [buckets[place] for place in range(max(buckets, default=0) + 1)]
-        return {"count": sum(counts)} | {
-            f"p{rank}_us": percentile_us(counts, rank) if any(counts) else None for rank in (50, 99)
+        if not any(counts):
+            return {"count": 0, "p50_us": None, "p99_us": None}
+        return {
+            "count": sum(counts),
+            "p50_us": percentile_us(counts, 50),
+            "p99_us": percentile_us(counts, 99),
         }
 
     async def _read_answers(self, gateway: Process) -> None:
@@ -207,9 +230,9 @@ class Monitor:
 
     # --- the market ---
 
-    async def market(self, symbol: str | None, depth: int, trades: int) -> Facts:
+    async def market(self, symbol: str | None, depth: int, trades: int) -> MarketFacts:
         """The instruments, with the book and the newest trades of one; by default of the first."""
-        facts: Facts = {"instruments": None, "book": None, "trades": None}
+        facts: MarketFacts = {"instruments": None, "book": None, "trades": None}
         try:
             facts["instruments"] = instruments = await self._read_instruments()
             symbols = [each["symbol"] for each in instruments]
@@ -222,7 +245,7 @@ class Monitor:
             self._instruments = None
         return facts
 
-    async def _read_instruments(self) -> list[Facts]:
+    async def _read_instruments(self) -> list[InstrumentRow]:
         known, now_s = self._instruments, system.monotonic()
         is_due = now_s - self._instruments_s > _MANY_INSTRUMENTS_S
         if known is None or len(known) <= _FEW_INSTRUMENTS or is_due:
@@ -242,20 +265,31 @@ def _per_s(measured: Measurement, *names: str) -> float | None:
     return round(count / (measured.end_s - measured.start_s), 1)
 
 
-def _rates(measured: Measurement) -> dict[str, float | None]:
+def _rates(measured: Measurement) -> Rates:
     return {rate: _per_s(measured, *names) for rate, names in RATES.items()}
 
 
-def _between(first: Mapping[float, float], last: Mapping[float, float]) -> Facts:
+def _stage(name: str, durations: Durations) -> LatencyRow:
+    return {
+        "stage": name,
+        "count": durations["count"],
+        "p50_us": durations["p50_us"],
+        "p99_us": durations["p99_us"],
+    }
+
+
+def _between(first: Mapping[float, float], last: Mapping[float, float]) -> Durations:
     """Percentiles between two readings of a cumulative histogram, as the upper edges of their
     buckets. A value beyond all edges counts as the highest one."""
     added = {edge: count - first.get(edge, 0) for edge, count in sorted(last.items())}
-    total, edges = max(added.values()), [edge for edge in added if edge < float("inf")]
-    facts: Facts = {"count": int(total)}
-    for rank in (50, 99):
+    total = max(added.values())
+    edges = [edge for edge in added if edge < float("inf")]
+
+    def percentile(rank: int) -> float | None:
         edge = next((each for each in edges if 100 * added[each] >= rank * total), edges[-1])
-        facts[f"p{rank}_us"] = round(edge * 1e6, 1) if total else None
-    return facts
+        return round(edge * 1e6, 1) if total else None
+
+    return {"count": int(total), "p50_us": percentile(50), "p99_us": percentile(99)}
 
 
 def _warnings(nodes: Mapping[int, NodeStatus], leader: NodeStatus | None) -> list[str]:
@@ -263,9 +297,12 @@ def _warnings(nodes: Mapping[int, NodeStatus], leader: NodeStatus | None) -> lis
     of_each = [
         f"node {node_id}: {sentence}"
         for node_id, status in nodes.items()
-        for sentence in filter(
-            None, map(status.get, ("clock_warning", "disk_warning", "snapshot_problem"))
+        for sentence in (
+            status.get("clock_warning"),
+            status.get("disk_warning"),
+            status.get("snapshot_problem"),
         )
+        if sentence
     ]
     best = leader or next(iter(nodes.values()), None)
     return [*of_each, *(best.get("warnings", ()) if best else ())]

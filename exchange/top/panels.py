@@ -6,18 +6,25 @@ Colors only repeat what words and positions say, so the screen can be read witho
 from __future__ import annotations
 
 import math
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Sequence
 from datetime import datetime, tzinfo
 from decimal import Decimal
-from typing import Any, Final
+from typing import Final
 
 from rich.text import Text
 
 from replicated_exchange.cluster.server.plain_text import plain
 from replicated_exchange.cluster.tools import topology
 from replicated_exchange.exchange.config.partitions import FOLDER_PREFIX
+from replicated_exchange.exchange.top.facts import (
+    ClusterFacts,
+    LatencyRow,
+    MarketFacts,
+    NodeRow,
+    Rates,
+)
+from replicated_exchange.marketdata.answers import LevelJson
 
-Facts = Mapping[str, Any]
 Cell = str | tuple[str, str]
 """A text, or a text with its style."""
 
@@ -73,7 +80,7 @@ def _in_zone(time: str, zone: tzinfo) -> datetime:
     return datetime.fromisoformat(time).astimezone(zone)
 
 
-def headline(cluster: Facts, zone: tzinfo, width: int, is_paused: bool = False) -> Text:
+def headline(cluster: ClusterFacts, zone: tzinfo, width: int, is_paused: bool = False) -> Text:
     """The state of the cluster on the left, and the time of the facts on the right."""
     nodes, processes = cluster["nodes"], cluster["processes"]
     answering = sum(node["reachable"] for node in nodes)
@@ -102,7 +109,7 @@ def headline(cluster: Facts, zone: tzinfo, width: int, is_paused: bool = False) 
     return line + " " * max(width - len(line) - len(right), 1) + right
 
 
-def problems(cluster: Facts) -> list[Text]:
+def problems(cluster: ClusterFacts) -> list[Text]:
     """A line for each process that is not ready, and for each warning of the nodes."""
     silent = [each["name"] for each in cluster["processes"] if each["problem"] == "no answer"]
     lines = [f"no answer from {', '.join(silent)}"] if silent else []
@@ -114,7 +121,7 @@ def problems(cluster: Facts) -> list[Text]:
     return [Text(f"! {plain(line)}", _WARN) for line in (*lines, *cluster["warnings"])]
 
 
-def with_few_nodes(cluster: Facts) -> Facts:
+def with_few_nodes(cluster: ClusterFacts) -> ClusterFacts:
     """For a screen: of many partitions, only the leaders and the nodes that do not answer."""
     if len(cluster.get("partitions", ())) <= _PARTITIONS_IN_FULL:
         return cluster
@@ -122,15 +129,17 @@ def with_few_nodes(cluster: Facts) -> Facts:
     return {**cluster, "nodes": kept}
 
 
-def _labelled(row: Facts, name: object) -> str:
+def _labelled(row: NodeRow | LatencyRow, name: object) -> str:
     """1/2 is node 2 of partition 1."""
     return f"{row['partition']}/{name}" if "partition" in row else str(name)
 
 
-def nodes(cluster: Facts, width: int) -> list[Text]:
+def nodes(cluster: ClusterFacts, width: int) -> list[Text]:
     heading = ("node", "role", "term", "commit", "lag", "cmds/s", "fsync p99", "disk free", "up")
     rows: list[Sequence[Cell]] = [(*heading, "events")]
-    leaders = {each["partition"]: each["leader"] for each in cluster.get("partitions", ())}
+    leaders: dict[int | None, int | None] = {
+        each["partition"]: each["leader"] for each in cluster.get("partitions", ())
+    }
     for node in cluster["nodes"]:
         label = _labelled(node, node["node_id"])
         leader = leaders.get(node.get("partition"), cluster["leader"])
@@ -142,7 +151,9 @@ def nodes(cluster: Facts, width: int) -> list[Text]:
             (
                 label,
                 (node["role"], "bold" if node["node_id"] == leader else ""),
-                *(f"{node[name]:,}" for name in ("term", "commit_index", "lag")),
+                f"{node['term']:,}",
+                f"{node['commit_index']:,}",
+                f"{node['lag']:,}",
                 _number(node["commands_per_s"]),
                 _NONE if fsync_us is None else f"{_ms(fsync_us)} ms",
                 _NONE if (free := node["disk_free_bytes"]) is None else f"{free / 2**30:,.1f} GiB",
@@ -153,14 +164,14 @@ def nodes(cluster: Facts, width: int) -> list[Text]:
     return _grid(rows, "<<>>>>>>>>", width) + [Text(plain(line)) for line in member_lines(cluster)]
 
 
-def member_lines(cluster: Facts) -> list[str]:
+def member_lines(cluster: ClusterFacts) -> list[str]:
     """The lines below the nodes: epoch, sites and witness. A plain cluster has none. The lag of an
     observer is in its row."""
     facts = cluster["topology"]
     return [] if topology.is_plain(facts) else [*topology.lines(facts | {"observers": []})]
 
 
-def rates(cluster: Facts, history: Sequence[Facts], width: int) -> list[Text]:
+def rates(cluster: ClusterFacts, history: Sequence[Rates], width: int) -> list[Text]:
     """Each rate with a chart of its history, scaled to its own peak. A dot is an interval that was
     not measured."""
     mark = "~" if cluster["rates_are_estimates"] else ""
@@ -180,7 +191,7 @@ def rates(cluster: Facts, history: Sequence[Facts], width: int) -> list[Text]:
     return lines
 
 
-def latency(cluster: Facts, width: int, height: int) -> list[Text]:
+def latency(cluster: ClusterFacts, width: int, height: int) -> list[Text]:
     """If not all fit, the gateways with the fewest answers are left out."""
     *gateways, commit, apply, fsync = cluster["latency"]
     busiest = sorted(gateways, key=lambda each: -each["count"])[: max(height - 4, 0)]
@@ -193,14 +204,14 @@ def latency(cluster: Facts, width: int, height: int) -> list[Text]:
     return _grid(rows, "<>>>", width)
 
 
-def ladder_title(market: Facts, is_current: bool) -> str:
+def ladder_title(market: MarketFacts, is_current: bool) -> str:
     if (book := market["book"]) is None:
         return "Book"
     state = book["tradingState"].lower() if is_current else "MAY BE STALE"
     return plain(f"{book['symbol']} {book['last'] or _NONE} {state}")
 
 
-def ladder(market: Facts, width: int, height: int) -> list[Text]:
+def ladder(market: MarketFacts, width: int, height: int) -> list[Text]:
     """Asks above bids, with the spread in the middle line, which does not move."""
     if (book := market["book"]) is None:
         return [_missing(market)]
@@ -212,7 +223,7 @@ def ladder(market: Facts, width: int, height: int) -> list[Text]:
     side = max((width - price_size) // 2, 1)
     largest = max(level["quantity"] for level in (*asks, *bids))
 
-    def line(level: Facts, is_bid: bool) -> Text:
+    def line(level: LevelJson, is_bid: bool) -> Text:
         color, size = ("green" if is_bid else "red"), f"{level['quantity']:,}"
         orders = f"({level['orders']})"
         room = side - len(f"{largest:,}") - 7
@@ -233,7 +244,7 @@ def ladder(market: Facts, width: int, height: int) -> list[Text]:
     return [*above, middle, *(line(level, True) for level in bids)]
 
 
-def trades(market: Facts, zone: tzinfo, width: int, height: int) -> list[Text]:
+def trades(market: MarketFacts, zone: tzinfo, width: int, height: int) -> list[Text]:
     """The newest first. The sign compares a price with that of the trade before."""
     if (found := market["trades"]) is None:
         return [_missing(market)]
@@ -251,7 +262,7 @@ def trades(market: Facts, zone: tzinfo, width: int, height: int) -> list[Text]:
     return _grid(rows, "<>>", width)
 
 
-def instruments(market: Facts, symbol: str | None, width: int, height: int) -> list[Text]:
+def instruments(market: MarketFacts, symbol: str | None, width: int, height: int) -> list[Text]:
     """The part of the list that has the chosen instrument."""
     if not (found := market["instruments"]):
         return [_missing(market)]
@@ -269,20 +280,22 @@ def instruments(market: Facts, symbol: str | None, width: int, height: int) -> l
     return lines
 
 
-def _missing(market: Facts) -> Text:
+def _missing(market: MarketFacts) -> Text:
     if market["instruments"] is None:
         return Text("no market data", _WARN)
     return Text("not available" if market["instruments"] else "no instruments", _HEAD)
 
 
-def is_market_current(cluster: Facts, market: Facts) -> bool:
+def is_market_current(cluster: ClusterFacts, market: MarketFacts) -> bool:
     """Whether a market-data process reports the book as complete."""
     number = market.get("partition")
     name = f"{FOLDER_PREFIX}{number}/marketdata" if number else "marketdata"
     return any(one["name"].startswith(name) and one["ready"] for one in cluster["processes"])
 
 
-def report(cluster: Facts, market: Facts, zone: tzinfo, width: int, depth: int) -> Iterable[Text]:
+def report(
+    cluster: ClusterFacts, market: MarketFacts, zone: tzinfo, width: int, depth: int
+) -> Iterable[Text]:
     """All panels below each other, for a pipe or a ticket."""
     yield headline(cluster, zone, width)
     yield from problems(cluster)

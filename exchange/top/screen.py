@@ -18,7 +18,8 @@ from textual.widgets import Footer, Input
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.machine.waits import wait_at_most
 from replicated_exchange.exchange.top import panels
-from replicated_exchange.exchange.top.monitor import LATENCY_WINDOW_S, Facts, Monitor
+from replicated_exchange.exchange.top.facts import ClusterFacts, MarketFacts, Rates
+from replicated_exchange.exchange.top.monitor import LATENCY_WINDOW_S, Monitor
 from replicated_exchange.exchange.top.partitions import PartitionedMonitor
 
 _HISTORY: Final = 300
@@ -94,14 +95,14 @@ class Top(App[None]):
         super().__init__()
         self._zone = zone
         self._monitor, self._symbol, self._interval_s = monitor, symbol, interval_s
-        self._cluster: Facts | None = None
-        self._market: Facts = {"instruments": None, "book": None, "trades": None}
-        self._history: deque[Facts] = deque(maxlen=_HISTORY)
+        self._cluster: ClusterFacts | None = None
+        self._market: MarketFacts = {"instruments": None, "book": None, "trades": None}
+        self._history: deque[Rates] = deque(maxlen=_HISTORY)
         self._is_paused = False
         self._is_market_wanted = asyncio.Event()
 
     def compose(self) -> ComposeResult:
-        def of_cluster(draw: Callable[[Facts, int, int], list[Text]]) -> Any:
+        def of_cluster(draw: Callable[[ClusterFacts, int, int], list[Text]]) -> Any:
             return lambda *size: draw(self._cluster, *size) if self._cluster else []
 
         yield Lines("headline", self._headline)
@@ -220,7 +221,7 @@ class Top(App[None]):
             self.notify(f"No symbol starts with {typed[:20]!r}", severity="warning", markup=False)
 
 
-def _first(cluster: Facts, height: int) -> list[Text]:
+def _first(cluster: ClusterFacts, height: int) -> list[Text]:
     lines = panels.problems(cluster)
     if len(lines) > height:
         lines[height - 1] = Text(f"! ({len(lines) - height} more)", "bold") + lines[height - 1][1:]

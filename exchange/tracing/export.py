@@ -66,9 +66,20 @@ def spans_of(trace: Trace, exchange_id: str) -> Iterator[ReadableSpan]:
             instrumentation_scope=_SCOPE,
         )
 
-    facts = trace.as_json()
-    left_out = ("trace_id", "gateway", "action", "start_ns", "duration_ns", "spans")
-    root = made(trace.root, None, **{name: facts[name] for name in facts if name not in left_out})
+    root = made(
+        trace.root,
+        None,
+        session=trace.request.session,
+        client_order_id=trace.request.client_order_id,
+        symbol=trace.request.symbol,
+        protocol=trace.protocol,
+        log_index=trace.log_index,
+        term=trace.term,
+        entry_commands=trace.entry_commands,
+        feed_messages=trace.feed_messages,
+        clock_shift_ns=trace.clock_shift_ns,
+        partition="" if trace.partition is None else trace.partition,  # "" is left out
+    )
     yield root
     for span in trace.spans:
         yield made(span, root.context)

@@ -9,7 +9,7 @@ from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from math import sqrt
 from statistics import median_low
-from typing import Any, Final, NamedTuple
+from typing import Final, NamedTuple, TypedDict
 
 from replicated_exchange.exchange.tracing.spans import Trace, percentile_us
 
@@ -38,6 +38,27 @@ class Delay(NamedTuple):
         return self.gateway_ns + self.network_ns
 
 
+class Figures(TypedDict):
+    """Percentiles of the whole delay, and the median of each of its parts."""
+
+    sample_count: int
+    p50_us: float
+    p90_us: float
+    p99_us: float
+    gateway_us: float
+    network_us: float
+    leader_us: float
+
+
+class GatewayRow(Figures):
+    gateway: str
+    mark: str
+
+
+class MemberRow(GatewayRow):
+    member: str
+
+
 def delay_of(trace: Trace) -> Delay | None:
     """None if the request has met a failover, or the leader's sample is lost. The network counts
     with half of the round trip, in which the difference of the two clocks cancels out."""
@@ -53,7 +74,7 @@ def delay_of(trace: Trace) -> Delay | None:
     )
 
 
-def compared(traces: Iterable[Trace], firms: Mapping[str, str]) -> dict[str, list[dict[str, Any]]]:
+def compared(traces: Iterable[Trace], firms: Mapping[str, str]) -> dict[str, list[GatewayRow]]:
     """The rows of the gateways and of the members of one partition, with the slowest first. `firms`
     has the firm of each session. Any other session is a member of its own."""
     by_member: dict[str, dict[str, list[Delay]]] = defaultdict(lambda: defaultdict(list))
@@ -64,7 +85,8 @@ def compared(traces: Iterable[Trace], firms: Mapping[str, str]) -> dict[str, lis
     whole = {name: [x for one in own.values() for x in one] for name, own in by_member.items()}
     best = {name: _fastest([whole[name], *own.values()]) for name, own in by_member.items()}
     fastest = _fastest(best.values())
-    gateways, members = [], []
+    gateways: list[GatewayRow] = []
+    members: list[GatewayRow] = []
     for name, own in by_member.items():
         # One fast member shows that the gateway is not the cause.
         of_gateway = _mark(best[name], fastest) and _mark(whole[name], fastest)
@@ -73,7 +95,8 @@ def compared(traces: Iterable[Trace], firms: Mapping[str, str]) -> dict[str, lis
             mark = _mark(delays, fastest)
             if mark and of_gateway == SLOW and _mark(delays, best[name]) != SLOW:
                 mark = OF_GATEWAY
-            members.append({"member": member, "gateway": name, **_figures(delays), "mark": mark})
+            row: MemberRow = {"member": member, "gateway": name, **_figures(delays), "mark": mark}
+            members.append(row)
     return {
         title: sorted(rows, key=lambda row: -row["p50_us"])
         for title, rows in (("gateways", gateways), ("members", members))
@@ -105,13 +128,14 @@ def _are_late(delays: Sequence[Delay], limit_ns: int) -> bool:
     return count >= SAMPLES_MIN and 2 * late > count + _DEVIATIONS * sqrt(count)
 
 
-def _figures(delays: Sequence[Delay]) -> dict[str, Any]:
+def _figures(delays: Sequence[Delay]) -> Figures:
     totals = sorted(each.way_ns + each.leader_ns for each in delays)
     return {
         "sample_count": len(delays),
-        **{f"p{rank}_us": percentile_us(totals, rank) for rank in (50, 90, 99)},
-        **{
-            f"{part}_us": percentile_us(sorted(getattr(x, f"{part}_ns") for x in delays), 50)
-            for part in ("gateway", "network", "leader")
-        },
+        "p50_us": percentile_us(totals, 50),
+        "p90_us": percentile_us(totals, 90),
+        "p99_us": percentile_us(totals, 99),
+        "gateway_us": percentile_us(sorted(each.gateway_ns for each in delays), 50),
+        "network_us": percentile_us(sorted(each.network_ns for each in delays), 50),
+        "leader_us": percentile_us(sorted(each.leader_ns for each in delays), 50),
     }

@@ -5,9 +5,9 @@ Prices and quantities are left out: traces go to systems that need not know hidd
 
 from __future__ import annotations
 
-from typing import Any, Final, NamedTuple
+from typing import Final, NamedTuple
 
-from replicated_exchange.oms import commands
+from replicated_exchange.oms import commands, wire
 from replicated_exchange.oms.commands import Command, CommandKind
 
 
@@ -20,39 +20,59 @@ class Request(NamedTuple):
     symbol: str
 
 
-def _places(action: str, fields: Any) -> tuple[str, int, int]:
-    names = fields._fields
-    name = names.index("cl_ord_id" if "cl_ord_id" in names else "number")
-    return action, name, names.index("symbol") if "symbol" in names else 0
-
-
-_TRACED: Final[dict[int, tuple[str, int, int]]] = {
-    CommandKind.ENTER_ORDER: _places("order", commands.EnterOrder),
-    CommandKind.ENTER_LATE_ORDER: _places("order", commands.EnterLateOrder),
-    CommandKind.ENTER_NUMBERED_ORDER: _places("order", commands.EnterNumberedOrder),
-    CommandKind.ENTER_NOTIONAL_ORDER: _places("order", commands.EnterNotionalOrder),
-    CommandKind.CLOSE_POSITION: _places("order", commands.ClosePosition),
-    CommandKind.REPLACE_ORDER: _places("replace", commands.ReplaceOrder),
-    CommandKind.REPLACE_BY_LATE_ORDER: _places("replace", commands.ReplaceByLateOrder),
-    CommandKind.REPLACE_NUMBERED_ORDER: _places("replace", commands.ReplaceNumberedOrder),
-    CommandKind.MODIFY_NUMBERED_ORDER: _places("replace", commands.ModifyNumberedOrder),
-    CommandKind.CHANGE_ORDER: _places("replace", commands.ChangeOrder),
-    CommandKind.CANCEL_ORDER: _places("cancel", commands.CancelOrder),
-    CommandKind.CANCEL_ORDER_BY_ID: _places("cancel", commands.CancelOrderById),
-    CommandKind.REDUCE_NUMBERED_ORDER: _places("cancel", commands.ReduceNumberedOrder),
-    CommandKind.CANCEL_ORDERS: _places("mass cancel", commands.CancelOrders),
-    CommandKind.MASS_CANCEL: _places("mass cancel", commands.MassCancel),
+_ACTIONS: Final[dict[int, str]] = {
+    CommandKind.ENTER_ORDER: "order",
+    CommandKind.ENTER_LATE_ORDER: "order",
+    CommandKind.ENTER_NUMBERED_ORDER: "order",
+    CommandKind.ENTER_NOTIONAL_ORDER: "order",
+    CommandKind.CLOSE_POSITION: "order",
+    CommandKind.REPLACE_ORDER: "replace",
+    CommandKind.REPLACE_BY_LATE_ORDER: "replace",
+    CommandKind.REPLACE_NUMBERED_ORDER: "replace",
+    CommandKind.MODIFY_NUMBERED_ORDER: "replace",
+    CommandKind.CHANGE_ORDER: "replace",
+    CommandKind.CANCEL_ORDER: "cancel",
+    CommandKind.CANCEL_ORDER_BY_ID: "cancel",
+    CommandKind.REDUCE_NUMBERED_ORDER: "cancel",
+    CommandKind.CANCEL_ORDERS: "mass cancel",
+    CommandKind.MASS_CANCEL: "mass cancel",
 }
 _TEXT_MAX: Final = 64
 
 
 def describe(command: Command) -> tuple[str, str, str, str] | None:
     """The values of a Request; None for a command that enters, changes or cancels no order."""
-    if (found := _TRACED.get(command[0])) is None:
+    if (action := _ACTIONS.get(command[0])) is None:
         return None
-    action, name, symbol = found
-    if len(command) <= max(name, symbol):
+    try:
+        request = wire.read_command(command)
+    except ValueError:  # a trace must not stop the node that applies the command
         return None
-    texts = command[1], command[name], command[symbol] if symbol else ""
-    session, client_order_id, instrument = (str(each)[:_TEXT_MAX] for each in texts)
-    return action, session, client_order_id, instrument
+    name: str | int
+    match request:
+        case (
+            commands.EnterOrder()
+            | commands.EnterNotionalOrder()
+            | commands.ClosePosition()
+            | commands.ReplaceOrder()
+            | commands.CancelOrder()
+            | commands.CancelOrders()
+        ):
+            name, symbol = request.cl_ord_id, request.symbol
+        case commands.ChangeOrder() | commands.CancelOrderById():
+            name, symbol = request.cl_ord_id, ""
+        case commands.EnterNumberedOrder() | commands.MassCancel():
+            name, symbol = request.number, request.symbol
+        case (
+            commands.ReplaceNumberedOrder()
+            | commands.ModifyNumberedOrder()
+            | commands.ReduceNumberedOrder()
+        ):
+            name, symbol = request.number, ""
+        case _:
+            raise AssertionError(f"{type(request).__name__} has an action, and no name")
+    return action, _text(request.session), _text(name), _text(symbol)
+
+
+def _text(value: str | int) -> str:
+    return str(value)[:_TEXT_MAX]

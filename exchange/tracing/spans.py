@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any, Final, NamedTuple
+from typing import Final, NamedTuple, TypedDict
 
 from replicated_exchange.cluster.replication.traces import ClientSample, NodeSample
 from replicated_exchange.exchange.tracing.requests import Request
@@ -54,22 +54,23 @@ class Trace:
     clock_shift_ns: int
     partition: int | None = None
 
-    def as_json(self) -> dict[str, Any]:
-        spans = [span._asdict() | {"duration_ns": span.duration_ns} for span in self.spans]
-        facts = {name: getattr(self, name) for name in _FACTS}
-        facts |= {} if self.partition is None else {"partition": self.partition}
-        times = {"start_ns": self.root.start_ns, "duration_ns": self.root.duration_ns}
-        return (
-            {"trace_id": self.trace_id, "gateway": self.root.process, **self.request._asdict()}
-            | (facts | times)
-            | {"spans": spans}
-        )
-
-
-_FACTS: Final = (
-    *("protocol", "log_index", "term"),
-    *("entry_commands", "feed_messages", "clock_shift_ns"),
-)
+    def as_json(self) -> Mapping[str, object]:
+        """All facts, for a printer or an exporter."""
+        return {
+            "trace_id": self.trace_id,
+            "gateway": self.root.process,
+            **self.request._asdict(),
+            "protocol": self.protocol,
+            "log_index": self.log_index,
+            "term": self.term,
+            "entry_commands": self.entry_commands,
+            "feed_messages": self.feed_messages,
+            "clock_shift_ns": self.clock_shift_ns,
+            **({} if self.partition is None else {"partition": self.partition}),
+            "start_ns": self.root.start_ns,
+            "duration_ns": self.root.duration_ns,
+            "spans": [span._asdict() | {"duration_ns": span.duration_ns} for span in self.spans],
+        }
 
 
 def joined(
@@ -149,7 +150,17 @@ def _in_a_row(start_ns: int, last_ns: int, ends: Iterable[tuple[str, str, int]])
         start_ns = end_ns
 
 
-def summary(traces: Sequence[Trace]) -> list[dict[str, Any]]:
+class StageRow(TypedDict):
+    stage: str
+    samples: int
+    p50_us: float
+    p90_us: float
+    p99_us: float
+    max_us: float
+    share: float | None
+
+
+def summary(traces: Sequence[Trace]) -> list[StageRow]:
     """For each stage that occurs, and for "total": percentiles in microseconds by nearest rank, and
     the stage's share of the time of all requests."""
     durations: dict[str, list[int]] = {name: [] for name in (*STAGES, "total", *BESIDE)}
@@ -162,7 +173,9 @@ def summary(traces: Sequence[Trace]) -> list[dict[str, Any]]:
         {
             "stage": name,
             "samples": len(values),
-            **{f"p{rank}_us": percentile_us(values, rank) for rank in (50, 90, 99)},
+            "p50_us": percentile_us(values, 50),
+            "p90_us": percentile_us(values, 90),
+            "p99_us": percentile_us(values, 99),
             "max_us": percentile_us(values, 100),
             "share": None if name in BESIDE else round(sum(values) / total_ns, 4),
         }

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING
 
 import click
 
@@ -32,6 +32,9 @@ from replicated_exchange.exchange.commands.recovery.backup import EXISTING, key_
 from replicated_exchange.exchange.config.file import Config, load
 from replicated_exchange.exchange.terminal.output import Table, joined, report, time_text, warn
 from replicated_exchange.oms.price import format_price
+
+if TYPE_CHECKING:
+    from replicated_exchange.exchange.folders.journals import StateFacts
 
 SHORT_HASH = 16
 
@@ -125,7 +128,7 @@ def replay(folder: str, at: int | None, moment: str | None, **options: Path | No
     return EXIT_OK
 
 
-def _replay_node(folder: Path, at: int | None, moment: str | None) -> dict[str, Any]:
+def _replay_node(folder: Path, at: int | None, moment: str | None) -> StateFacts:
     from replicated_exchange.cluster.recovery.failed_entry import Rehearsal
     from replicated_exchange.cluster.snapshots.rebuild import rebuild
     from replicated_exchange.cluster.snapshots.store import SnapshotStore

@@ -7,7 +7,7 @@ import logging
 import signal
 from collections.abc import Callable, Sequence
 from datetime import datetime
-from typing import Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Final, Literal, NamedTuple
 from urllib.parse import urlsplit
 
 import click
@@ -44,6 +44,9 @@ from replicated_exchange.exchange.terminal.output import (
 )
 from replicated_exchange.exchange.tracing.collector import Collector
 from replicated_exchange.exchange.tracing.spans import BESIDE, STAGES, Trace, summary
+
+if TYPE_CHECKING:
+    from replicated_exchange.exchange.tracing.spans import StageRow
 
 _FOLLOW_S: Final = 2.0
 _UNSENT_MAX: Final = 10_000
@@ -246,10 +249,18 @@ def _ms(microseconds: float) -> str:
     return f"{microseconds / 1_000:8.3f}"
 
 
-def _stages_table(traces: Sequence[Trace], stages: list[dict[str, Any]]) -> Table:
+_PERCENTILES: Final[dict[str, Literal["p50_us", "p90_us", "p99_us", "max_us"]]] = {
+    "p50": "p50_us",
+    "p90": "p90_us",
+    "p99": "p99_us",
+    "max": "max_us",
+}
+
+
+def _stages_table(traces: Sequence[Trace], stages: list[StageRow]) -> Table:
     rows = [
         {"stage": row["stage"], "samples": f"{row['samples']:7,}"}
-        | {f"{name:>8}": _ms(row[f"{name}_us"]) for name in ("p50", "p90", "p99", "max")}
+        | {f"{name:>8}": _ms(row[key]) for name, key in _PERCENTILES.items()}
         | {"share": "" if row["share"] is None else f"{100 * row['share']:3.0f} %"}
         for row in stages
     ]

@@ -11,7 +11,7 @@ import asyncio
 from collections.abc import Callable
 from contextlib import aclosing, suppress
 from functools import partial
-from typing import Any, Final
+from typing import Any, Final, TypedDict
 
 from replicated_exchange.cluster.client import ClusterClient
 from replicated_exchange.cluster.codec import Refusal
@@ -21,6 +21,7 @@ from replicated_exchange.cluster.reader import EventReader
 from replicated_exchange.cluster.server.disk_reserve import RESERVE
 from replicated_exchange.cluster.sites.reader import SiteReader
 from replicated_exchange.cluster.spares import NameClaim
+from replicated_exchange.cluster.tools.admin import Tls
 from replicated_exchange.exchange.config import settings
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.config.process_table import FIX, Process
@@ -68,7 +69,12 @@ def uses_the_log(config: Config, process: Process) -> bool:
     return has_checkpoint or config.spare_of(process) is not None
 
 
-def _reader_options(config: Config, process: Process) -> dict[str, Any]:
+class _ReaderOptions(TypedDict):
+    tls: Tls
+    cluster_id: str
+
+
+def _reader_options(config: Config, process: Process) -> _ReaderOptions:
     tls = Nodes(config, process).tls
     return {"tls": tls, "cluster_id": exchange_of_gateway(config, process.name)}
 

@@ -11,7 +11,7 @@ import asyncio
 from collections.abc import AsyncGenerator
 from contextlib import aclosing
 from dataclasses import replace
-from typing import Any, Final
+from typing import Final
 
 from prometheus_client import CollectorRegistry, generate_latest
 
@@ -35,6 +35,7 @@ from replicated_exchange.posttrade.ledger.fail_statements import StatingFollower
 from replicated_exchange.posttrade.reports.entries import NEVER_SEQ
 from replicated_exchange.posttrade.retention_holds import HoldReporter
 from replicated_exchange.posttrade.server import ConsumerTask, ConsumerTasks
+from replicated_exchange.posttrade.status import ProcessStatus
 from replicated_exchange.posttrade.store.source import StoreSource
 from replicated_exchange.posttrade.store_upkeep import Caretaker
 
@@ -93,7 +94,7 @@ class WaitingRecords:
         behind = (e for e in runners if not e.is_following or e.number < event_seq)
         return next((f"its part {each.name} is reading the log" for each in behind), "")
 
-    def status(self) -> dict[str, Any]:
+    def status(self) -> ProcessStatus:
         return self._parts.status()
 
     def metrics(self) -> bytes:
