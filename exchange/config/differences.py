@@ -17,8 +17,8 @@ from replicated_exchange.exchange.config.file import FILE_NAME, Config, referenc
 from replicated_exchange.exchange.config.protection import KEY_OF_RULE, protection_command
 from replicated_exchange.exchange.config.routing import routing_command
 from replicated_exchange.exchange.config.simulated_traders import SESSIONS
-from replicated_exchange.oms import wire
-from replicated_exchange.oms.commands import CommandKind, FullSetRouting
+from replicated_exchange.oms.commands.kinds import CommandKind
+from replicated_exchange.oms.commands.routing import FullSetRouting
 from replicated_exchange.oms.price import format_exactly, format_price
 from replicated_exchange.oms.state.price_protection_rules import InstrumentProtection
 from replicated_exchange.oms.state.replicated_configuration import ReplicatedConfiguration
@@ -129,7 +129,7 @@ def has_other_routing(config: Config, held: ReplicatedConfiguration) -> bool:
     """Whether the venues differ. Without any, the other settings of routing do not matter."""
     if not held.routing:
         return bool(config.venues)
-    ours = wire.read(FullSetRouting, routing_command(config.routing, config.venues))
+    ours = FullSetRouting(*routing_command(config.routing, config.venues))
     theirs = FullSetRouting(CommandKind.SET_ROUTING, *held.routing)
     return bool(config.venues or theirs.venues) and ours != theirs
 

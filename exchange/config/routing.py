@@ -22,15 +22,14 @@ from replicated_exchange.exchange.config.keys import (
     toml_text,
 )
 from replicated_exchange.gateway.router.settings import MappedSymbol, Tags, VenueSettings
-from replicated_exchange.oms import wire
 from replicated_exchange.oms.accounts.fee_rates import (
     HIGHEST_PER_SHARE,
     HIGHEST_PER_VALUE,
     Rate,
     parse_rate,
 )
-from replicated_exchange.oms.commands import FullSetRouting
-from replicated_exchange.oms.commands.kinds import Command, CommandKind
+from replicated_exchange.oms.commands.kinds import CommandKind
+from replicated_exchange.oms.commands.routing import FullSetRouting, SetRouting
 from replicated_exchange.oms.events.routing import (
     DEFAULT_ANSWER_MS,
     LARGEST_ROUND_LOT,
@@ -176,15 +175,14 @@ class VenueSection(VenueSettings):
     """Further fields of the Logon of both sessions."""
 
 
-def routing_command(section: RoutingSection, venues: Sequence[VenueSection]) -> Command:
+def routing_command(section: RoutingSection, venues: Sequence[VenueSection]) -> SetRouting:
+    """A FullSetRouting if the file has round lots."""
     rows = tuple((each.name, *each.fee) for each in venues)
     default = (("", section.round_lot),) if section.round_lot > 1 else ()
-    round_lots = (*default, *section.round_lots)
-    return wire.trimmed(
-        FullSetRouting(
-            CommandKind.SET_ROUTING, section.protection, section.answer_ms, rows, round_lots
-        )
-    )
+    kind = CommandKind.SET_ROUTING
+    if round_lots := (*default, *section.round_lots):
+        return FullSetRouting(kind, section.protection, section.answer_ms, rows, round_lots)
+    return SetRouting(kind, section.protection, section.answer_ms, rows)
 
 
 def routing_warnings(section: RoutingSection, lot_sizes: Iterable[int]) -> list[str]:

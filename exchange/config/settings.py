@@ -63,8 +63,6 @@ from replicated_exchange.marketdata.settings import (
     MarketDataSettings,
     unicast_lines,
 )
-from replicated_exchange.oms import wire
-from replicated_exchange.oms.commands import FullSetRouting
 from replicated_exchange.oms.commands.bookings import SetPaymentLimit, StateOpening
 from replicated_exchange.oms.commands.dates import SetTimeZone
 from replicated_exchange.oms.commands.fair_access import SetAccessRules
@@ -75,6 +73,7 @@ from replicated_exchange.oms.commands.midpoint_book import SetMidpointBooks
 from replicated_exchange.oms.commands.operators import SetApprovals
 from replicated_exchange.oms.commands.partitions import HOME, SetPartitions
 from replicated_exchange.oms.commands.reference_data import LoadReferenceData
+from replicated_exchange.oms.commands.routing import FullSetRouting, SetRouting
 from replicated_exchange.oms.commands.signup import SetSignupRules
 from replicated_exchange.oms.events.codes import TradingState
 from replicated_exchange.oms.events.partitions import OF_THE_RELAY
@@ -285,9 +284,9 @@ def _first_rules(config: Config) -> Iterator[Command]:
         yield SetMidpointBooks(CommandKind.SET_MIDPOINT_BOOKS, books)
     if config.venues:
         routing = routing_command(config.routing, config.venues)
-        named = wire.read(FullSetRouting, routing)
-        if named.round_lots:  # a start under rules 5 drops a command with round lots
-            yield wire.up_to(named, "venues")
+        if isinstance(routing, FullSetRouting):
+            # A start under rules 5 drops a command with round lots.
+            yield SetRouting(routing.kind, routing.protects, routing.answer_ms, routing.venues)
         yield routing
     state = config.cluster.opening_state
     if not (config.trading_day.enabled and state is TradingState.TRADING):  # the schedule opens it
