@@ -94,7 +94,7 @@ def problem_of(step: str, alert: str, value: str, text: str) -> str:
     return surveillance.problem_of_line(text) if text or step in _NEED_TEXT else ""
 
 
-def selection_text(selected: Mapping[str, int | str | None], reason: str) -> str:
+def selection_text(selected: Mapping[str, object], reason: str) -> str:
     """The text of the export of a list: its filters, and the officer's reason."""
     filters = ", ".join(
         f"{name[:-3]} {time_text(value)}"
