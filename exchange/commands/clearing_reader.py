@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator
 from dataclasses import asdict
 from typing import TYPE_CHECKING, Any, Final
 
@@ -26,6 +26,8 @@ from replicated_exchange.posttrade.consumer import Unavailable
 
 if TYPE_CHECKING:
     from replicated_exchange.posttrade.clearing.inputs import Input
+    from replicated_exchange.posttrade.ledger.answers import InputOutcome, TransfersHead
+    from replicated_exchange.posttrade.reports.settlement_questions import ConfirmationsHead
 
 STALLED_S: Final = 5.0
 """How long a verb waits for a ledger that is behind and does not advance."""
@@ -64,7 +66,7 @@ class LedgerReader:
         (item,) = self.ask(question, **values)
         return item
 
-    def _items(self, question: str, values: dict[str, Any]) -> Iterator[Any]:
+    def _items(self, question: str, values: dict[str, object]) -> Iterator[Any]:
         with reraised(Unavailable, Failed), reraised(ValueError, Failed):
             yield from self._of_store(question, **values)
 
@@ -141,7 +143,7 @@ class LedgerReader:
         if gap:
             self._warn(sentence(gap))
 
-    def note_removed(self, head: Mapping[str, Any], what: str) -> None:
+    def note_removed(self, head: TransfersHead | ConfirmationsHead, what: str) -> None:
         """Warn if the head of a list says that its period has days which the store has removed."""
         if day := head.get("removed_through"):
             self.warnings.append(f"the {what} up to {date_text(day)} are removed from the store")
@@ -152,11 +154,12 @@ class LedgerReader:
         name, fields = type(given).__name__, asdict(given)
         return str(self.one("clearing_objection", name=name, fields=fields, force=force))
 
-    def outcome(self, event_seq: int = 0) -> dict[str, Any]:
+    def outcome(self, event_seq: int = 0) -> InputOutcome:
         """The `refusal` and the `run` of the input with this number, or of the last one. Raises
         Failed if the ledger does not get there."""
         self.finish(event_seq)
-        return dict(self.one("clearing_outcome", event_seq=event_seq))
+        outcome: InputOutcome = self.one("clearing_outcome", event_seq=event_seq)
+        return outcome
 
     def finish(self, event_seq: int = 0) -> None:
         """`catch_up` after a command. Raises Failed if the ledger does not get there."""

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from typing import Any
+from collections.abc import Mapping, Sequence
+from typing import Any, NamedTuple, NotRequired, TypedDict
 
 from replicated_exchange.cluster.gaps import UNHELD
 from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.node_status import NodeStatus
 from replicated_exchange.cluster.settings import Durability
 from replicated_exchange.cluster.tools import topology
 from replicated_exchange.cluster.tools.admin import NoQuorum, Unreachable, state_hash
@@ -33,12 +34,14 @@ from replicated_exchange.exchange.connections.nodes import Nodes
 from replicated_exchange.exchange.connections.pairs import absent_among, reasons_of
 from replicated_exchange.exchange.machine.volumes import settings_warnings
 from replicated_exchange.exchange.records.lags import (
+    SignerLag,
     add_lags,
     late_parts,
     signer_lags,
     signer_lines,
 )
 from replicated_exchange.exchange.records.posttrade_status import (
+    PostTradeStatus,
     hold_warnings,
     only_copy,
     post_trade_lines,
@@ -50,10 +53,11 @@ from replicated_exchange.exchange.status.pair_status import pair_lines, pair_sta
 from replicated_exchange.exchange.status.relay_status import relay_statuses
 from replicated_exchange.exchange.status.traders_status import read_status, status_line
 from replicated_exchange.exchange.supervision.lifecycle import chosen_partitions
-from replicated_exchange.exchange.terminal.output import Table, joined, report
+from replicated_exchange.exchange.terminal.output import Cells, Table, joined, report
 from replicated_exchange.exchange.terminal.partition_remedies import with_partition
 from replicated_exchange.gateway.relay.problems import relay_problems
 from replicated_exchange.oms.commands.partitions import HOME
+from replicated_exchange.oms.queries.node_facts import exchange_facts
 
 STATUS_HASH = 10  # what fits into 80 columns
 _AWAY = (
@@ -62,6 +66,55 @@ _AWAY = (
     "home is away, so its instruments do not trade, its cash is frozen, and deposits, common "
     "changes and reinstatements are refused. Start its nodes",
 )
+
+
+class _AnsweringNode(NodeStatus):
+    """Its `state_hash` is that of `event_seq_of_hash`, an event at which the nodes are compared."""
+
+    reachable: bool
+    lag: int
+    http: str
+    event_seq_of_hash: int | None
+
+
+class _Alias(TypedDict, total=False):
+    answered_by: int
+    """Another node that answers at the address."""
+
+
+class _SilentNode(_Alias):
+    node_id: int
+    reachable: bool
+    http: str
+    event_seq_of_hash: int | None
+    state_hash: str | None
+
+
+class _Facts(TypedDict):
+    """The JSON of one partition. `_examine` adds the optional keys."""
+
+    cluster_id: str | None
+    leader: int | None
+    quorum: bool
+    durability: Durability | None
+    nodes: list[_AnsweringNode | _SilentNode]
+    topology: topology.Topology
+    problem: str | None
+    failures: NotRequired[list[str]]
+    posttrade: NotRequired[PostTradeStatus]
+    signers: NotRequired[list[SignerLag]]
+    spares: NotRequired[list[Mapping[str, object]]]
+    web_gateways: NotRequired[dict[str, str]]
+    internal_errors: NotRequired[Sequence[Mapping[str, object]]]
+    differing_keys: NotRequired[Sequence[str] | None]
+    traders: NotRequired[Mapping[str, object]]
+    warnings: NotRequired[list[str]]
+
+
+class _Survey(NamedTuple):
+    facts: _Facts
+    answering: list[_AnsweringNode]
+    silent: list[_SilentNode]
 
 
 @config_verb(cli, "status", "exchange status --json")
@@ -100,10 +153,11 @@ def _report_partitions(config: Config) -> int:
     return codes[0] if len(set(codes)) == 1 else EXIT_NO_QUORUM
 
 
-def _examine(config: Config) -> tuple[dict[str, Any], tuple[Table, *tuple[str, ...]], int]:
+def _examine(config: Config) -> tuple[_Facts, tuple[Table, *tuple[str, ...]], int]:
     """The facts of one partition, the same for people, and the exit code."""
-    facts = _status(config)
-    answering = [node for node in facts["nodes"] if node["reachable"]]
+    facts, answering, silent = _survey(config)
+    table_rows = {node["node_id"]: _answering_cells(node) for node in answering}
+    table_rows |= {node["node_id"]: _silent_cells(node) for node in silent}
     leader = f"leader: node {facts['leader']}" if facts["quorum"] else "NO QUORUM"
     title = f"{leader}; durability: {facts['durability']}"
     if not answering:
@@ -112,7 +166,7 @@ def _examine(config: Config) -> tuple[dict[str, Any], tuple[Table, *tuple[str, .
     lines = [] if topology.is_plain(members) or not answering else [*topology.lines(members)]
     if any(node.get("event_seq") for node in answering):  # a new exchange has no rules before that
         lines += topology.upgrade_advice(members)
-    stopped = [node["node_id"] for node in facts["nodes"] if not node["reachable"]]
+    stopped = [node["node_id"] for node in silent]
     facts["failures"] = failure_lines(config, stopped)
     lines += [f"WARNING: {sentence}" for sentence in facts["failures"]]
     are_here = all(is_loopback(each.host) for each in config.node_addresses("node_http").values())
@@ -124,28 +178,29 @@ def _examine(config: Config) -> tuple[dict[str, Any], tuple[Table, *tuple[str, .
         f"WARNING: node {node['answered_by']} answers at {node['http']}, the address of node "
         f"{node['node_id']}. Correct addresses.node_http, or remove node {node['node_id']} with "
         "`exchange cluster nodes`"
-        for node in facts["nodes"]
+        for node in silent
         if "answered_by" in node
     ]
+    signers = [*answering]  # in the order of the table
     # An elected node that may not take orders is the only one that knows why.
     answering.sort(key=lambda node: node["node_id"] != (facts["leader"] or node.get("leader_id")))
     for node in answering:
         if node.get("replaying"):
             lines.append(f"node {node['node_id']} is replaying its journal, and joins afterwards")
-        for sentence in filter(
-            None, map(node.get, ("clock_warning", "disk_warning", "snapshot_problem"))
-        ):
-            lines.append(f"WARNING: node {node['node_id']}: {sentence}")
+        problems = node.get("clock_warning"), node.get("disk_warning"), node.get("snapshot_problem")
+        lines += [f"WARNING: node {node['node_id']}: {each}" for each in problems if each]
     for node in answering[:1]:  # all have the same warnings; the leader knows most about the others
         waits = [each["waits_for"] for each in answering if each.get("waits_for")]
         unheld = (UNHELD for each in answering if "unheld_loss" in each)  # only updated nodes know
         sentences = dict.fromkeys([*waits[:1], *unheld, *node.get("warnings", ())])
         lines += [f"WARNING: {sentence}" for sentence in sentences]
-        if sentence := zone_warning(config, node.get("time_zone")):
+        of_exchange = exchange_facts(node)
+        if sentence := zone_warning(config, of_exchange.get("time_zone")):
             lines.append(f"WARNING: {sentence}")
-        lines += [f"WARNING: {sentence}" for sentence in node.get("call_warnings", ())]
-        lines += _mark_warnings(**node.get("far_marks", {}))
-        if debtors := node.get("gains_wait_for"):
+        lines += [f"WARNING: {sentence}" for sentence in of_exchange.get("call_warnings", ())]
+        if far_marks := of_exchange.get("far_marks"):
+            lines += _mark_warnings(far_marks["total"], far_marks["symbols"])
+        if debtors := of_exchange.get("gains_wait_for"):
             lines.append(
                 f"WARNING: gains of other accounts cannot be withdrawn until the debts of "
                 f"{', '.join(debtors)} are covered: collect them, or bear the loss, and book that "
@@ -176,7 +231,7 @@ def _examine(config: Config) -> tuple[dict[str, Any], tuple[Table, *tuple[str, .
             oldest = min(node.get("first_event_seq", 0) for node in answering)
             lines += only_copy(facts["posttrade"], oldest)
         lines += late_parts(parts, max((node["uptime_s"] for node in answering), default=0))
-    facts["signers"] = system.run(signer_lags(config, facts["nodes"]))
+    facts["signers"] = system.run(signer_lags(config, signers))
     lines += signer_lines(facts["signers"], answering, config.audit.checkpoint_s)
     here = config.sites.here
     if facts["quorum"] and answering[0].get("active_site", here) == here:
@@ -184,8 +239,9 @@ def _examine(config: Config) -> tuple[dict[str, Any], tuple[Table, *tuple[str, .
         facts["spares"] = [pair._asdict() for pair in pairs]
         lines += [*pair_lines(pairs), *(f"WARNING: {one.problem}" for one in pairs if one.problem)]
         lines += _scaled_gateways(config, facts)
-    facts["internal_errors"] = system.run(internal_errors(config)) if answering else []
-    lines += bug_warnings(facts["internal_errors"])
+    errors = system.run(internal_errors(config)) if answering else []
+    facts["internal_errors"] = errors
+    lines += bug_warnings(errors)
     if config.sites.of_nodes and answering:
         from replicated_exchange.exchange.checks.site_files import compare_sites
 
@@ -198,10 +254,11 @@ def _examine(config: Config) -> tuple[dict[str, Any], tuple[Table, *tuple[str, .
         lines.append(status_line(traders))
     facts["warnings"] = [line.split(": ", 1)[1] for line in lines if line.startswith("WARNING: ")]
     code = EXIT_OK if facts["quorum"] else EXIT_NO_QUORUM if answering else EXIT_UNREACHABLE
-    return facts, (Table(title, map(_status_row, facts["nodes"])), *lines), code
+    table = Table(title, [table_rows[node["node_id"]] for node in facts["nodes"]])
+    return facts, (table, *lines), code
 
 
-def _scaled_gateways(config: Config, facts: dict[str, Any]) -> list[str]:
+def _scaled_gateways(config: Config, facts: _Facts) -> list[str]:
     """If the number of web gateways varies, add their states to `facts`, and return the lines."""
     gateways = config.processes(WEB)
     required = [each.name for each in gateways if not each.is_optional]
@@ -224,7 +281,7 @@ def _scaled_gateways(config: Config, facts: dict[str, Any]) -> list[str]:
     ]
 
 
-def _mark_warnings(total: int = 0, symbols: Sequence[str] = ()) -> list[str]:
+def _mark_warnings(total: int, symbols: Sequence[str]) -> list[str]:
     if not total:
         return []
     more = f" and {total - len(symbols):,} more" if total > len(symbols) else ""
@@ -235,7 +292,7 @@ def _mark_warnings(total: int = 0, symbols: Sequence[str] = ()) -> list[str]:
     ]
 
 
-def _status(config: Config) -> dict[str, Any]:
+def _survey(config: Config) -> _Survey:
     addresses = config.node_addresses("node_http")
     answers = system.run(node_statuses(addresses))
     statuses, aliases = without_aliases(answers), aliases_in(answers)
@@ -256,39 +313,65 @@ def _status(config: Config) -> dict[str, Any]:
             has_quorum = bool(statuses[leader]["ready"])
             problem = f"no state hashes: {error}"
     commit_index = max((node["commit_index"] for node in statuses.values()), default=0)
-    nodes = []
+    survey: dict[int, _AnsweringNode | _SilentNode] = {}
+    answering: list[_AnsweringNode] = []
+    silent: list[_SilentNode] = []
     for node_id, address in addresses.items():
-        node: dict[str, Any] = {"node_id": node_id, "reachable": False}
-        if found := statuses.get(node_id):
-            node = {"reachable": True, **found, "lag": commit_index - found["applied_index"]}
-        elif node_id in aliases:
-            node["answered_by"], hashes[node_id] = aliases[node_id], None
-        node["http"] = str(address)
-        node["event_seq_of_hash"], node["state_hash"] = hashes.get(node_id) or (None, None)
-        nodes.append(node)
+        found = statuses.get(node_id)
+        is_alias = not found and node_id in aliases  # its hash would be that of the other node
+        hashed = None if is_alias else hashes.get(node_id)
+        event_seq_of_hash, digest = hashed or (None, None)
+        if found:
+            node: _AnsweringNode = {
+                "reachable": True,
+                **found,
+                "lag": commit_index - found["applied_index"],
+                "http": str(address),
+                "event_seq_of_hash": event_seq_of_hash,
+                "state_hash": digest,
+            }
+            answering.append(node)
+            survey[node_id] = node
+            continue
+        alias: _Alias = {"answered_by": aliases[node_id]} if is_alias else {}
+        missing: _SilentNode = {
+            "node_id": node_id,
+            "reachable": False,
+            **alias,
+            "http": str(address),
+            "event_seq_of_hash": event_seq_of_hash,
+            "state_hash": digest,
+        }
+        silent.append(missing)
+        survey[node_id] = missing
     # Durability lists its modes from strongest to weakest; show the weakest.
     promises = [Durability(node["durability"]) for node in statuses.values()]
-    return {
+    facts: _Facts = {
         "cluster_id": next((node.get("cluster_id") for node in statuses.values()), None),
         "leader": leader,
         "quorum": has_quorum,
         "durability": max(promises, key=list(Durability).index, default=None),
-        "nodes": nodes,
+        "nodes": [*survey.values()],
         "topology": topology.topology(statuses.values(), config.node_ids, config.observer_ids),
         "problem": problem,
     }
+    return _Survey(facts, answering, silent)
 
 
-def _status_row(node: dict[str, Any]) -> dict[str, Any]:
-    is_up = node["reachable"]
+def _answering_cells(node: _AnsweringNode) -> Cells:
     return {
         "node": node["node_id"],
-        "role": node.get("role", "down"),
+        "role": node["role"],
         "term": node.get("term"),
-        "commit": node.get("commit_index"),
-        "applied": node.get("applied_index"),
+        "commit": node["commit_index"],
+        "applied": node["applied_index"],
         "event_seq": node.get("event_seq"),
-        "state hash": (node["state_hash"] or "")[:STATUS_HASH] if is_up else None,
-        "lag": node.get("lag"),
-        "uptime": f"{node['uptime_s']:.0f} s" if is_up else None,
+        "state hash": (node["state_hash"] or "")[:STATUS_HASH],
+        "lag": node["lag"],
+        "uptime": f"{node['uptime_s']:.0f} s",
     }
+
+
+def _silent_cells(node: _SilentNode) -> Cells:
+    unknown = "term", "commit", "applied", "event_seq", "state hash", "lag", "uptime"
+    return {"node": node["node_id"], "role": "down", **dict.fromkeys(unknown)}

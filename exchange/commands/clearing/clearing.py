@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from datetime import date
 from itertools import islice
-from typing import TYPE_CHECKING, Any, Final, TypedDict, Unpack
+from typing import TYPE_CHECKING, Any, Final, NotRequired, TypedDict, Unpack
 
 import click
 
@@ -25,6 +25,7 @@ from replicated_exchange.exchange.commands.partition_turns import in_each_partit
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.terminal import streams
 from replicated_exchange.exchange.terminal.output import (
+    Cells,
     Table,
     counted,
     first_lines,
@@ -40,6 +41,7 @@ from replicated_exchange.posttrade.missed_events import Missed
 
 if TYPE_CHECKING:
     from replicated_exchange.cluster.reader import EventReader
+    from replicated_exchange.posttrade.ledger.answers import LedgerStatus, RunFacts
 
 TABLE_ROWS: Final = 100
 ACCOUNTS_COMPARED_NOW: Final = 1_000
@@ -67,7 +69,7 @@ def _percent(share: float | None) -> str:
 def status(config: Config) -> None:
     """Show what is due, the last runs, and what netting saved."""
     reader = LedgerReader(config)
-    facts = reader.one("clearing_status")
+    facts: LedgerStatus = reader.one("clearing_status")
     cycles, netting, compared = facts["cycles"], facts["netting"], facts["comparison"]
     others = f"; {counted(len(cycles) - 1, 'instrument', 'has', 'have')} another cycle" * (
         len(cycles) > 1
@@ -88,7 +90,7 @@ def status(config: Config) -> None:
         found = counted(compared["differences"], "difference")
         accounts = counted(compared["accounts"], "account")
         shown["last comparison"] = f"{_date(compared['date'])}: {accounts}, {found}"
-    due = [row | {"date": _date(row["date"])} for row in facts["due"]]
+    due = [{**row, "date": _date(row["date"])} for row in facts["due"]]
     parts: list[str | Table] = [Table.of_values("Clearing", shown), Table("Not yet netted", due)]
     parts.append(Table("Last runs", map(_run_row, facts["runs"])))
     parts += [
@@ -116,10 +118,10 @@ def status(config: Config) -> None:
         parts.append(f"WARNING: {found} from the accounts: run `exchange clearing check`")
     if not facts["is_started"]:
         parts.append("the ledger starts when the exchange first reports cash and positions")
-    report(facts | {"warnings": reader.warnings}, *parts)
+    report({**facts, "warnings": reader.warnings}, *parts)
 
 
-def _run_row(run: dict[str, Any]) -> dict[str, Any]:
+def _run_row(run: RunFacts) -> Cells:
     return {
         "date": _date(run["date"]),
         "stage": run["stage"],
@@ -383,11 +385,23 @@ async def _balances_now(
     return total, found
 
 
+class _Difference(TypedDict):
+    """A balance in which the ledger differs from the nodes: now, or at the close of `date`."""
+
+    account: str
+    asset: str
+    date: NotRequired[int]
+    event_seq: int
+    in_ledger: int
+    stated: int
+
+
 def _compare(
     reader: LedgerReader, stated: dict[str, tuple[int, dict[str, int]]]
-) -> tuple[int, list[dict[str, Any]]]:
+) -> tuple[int, list[_Difference]]:
     moments = {name: event_seq for name, (event_seq, _) in stated.items()}
-    ledger, found = reader.one("clearing_as_traded", moments=moments), []
+    ledger: dict[str, dict[str, int]] = reader.one("clearing_as_traded", moments=moments)
+    found: list[_Difference] = []
     has_moves = any(_MOVED in theirs for _, theirs in stated.values())
     moved = reader.one("moved_at", moments=moments) if has_moves else {}
     for name, ours in sorted(ledger.items()):
@@ -395,15 +409,22 @@ def _compare(
         if _MOVED in theirs:  # a store that lacks the first moves cannot be compared
             ours[_MOVED] = moved.get(name, theirs[_MOVED])
         for asset in sorted(ours.keys() | theirs.keys()):
-            amounts = {"in_ledger": ours.get(asset, 0), "stated": theirs.get(asset, 0)}
-            if amounts["in_ledger"] != amounts["stated"]:
-                found.append({"account": name, "asset": asset, "event_seq": event_seq, **amounts})
+            difference = _Difference(
+                account=name,
+                asset=asset,
+                event_seq=event_seq,
+                in_ledger=ours.get(asset, 0),
+                stated=theirs.get(asset, 0),
+            )
+            if difference["in_ledger"] != difference["stated"]:
+                found.append(difference)
     return len(ledger), found
 
 
-def _difference_line(row: dict[str, Any]) -> str:
+def _difference_line(row: _Difference) -> str:
     unit = "" if row["asset"] == _MOVED else row["asset"]
-    ours, theirs = (asset_text(unit, row[key]) for key in ("in_ledger", "stated"))
+    ours = asset_text(unit, row["in_ledger"])
+    theirs = asset_text(unit, row["stated"])
     when = f"at the close of {_date(row['date'])}" if "date" in row else "now"
     what = f"{row['account']}, {row['asset'] or 'cash'}, {when}"
     return f"{what}: {ours} in the ledger, {theirs} in the account"

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+import datetime
 from collections.abc import Iterable, Iterator
 from itertools import groupby, islice
 from operator import itemgetter
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 from zoneinfo import ZoneInfo
 
 import click
@@ -16,9 +17,15 @@ from replicated_exchange.exchange.commands.dates import DATE, month_option, trad
 from replicated_exchange.exchange.commands.options import Failed, config_verb
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.terminal import streams
-from replicated_exchange.exchange.terminal.output import say, tell, wants_json, warn
+from replicated_exchange.exchange.terminal.output import Cells, say, tell, wants_json, warn
 from replicated_exchange.oms.handlers.accounts import NOT_COUNTED
 from replicated_exchange.oms.settlement_dates import as_date, date_text
+
+if TYPE_CHECKING:
+    from replicated_exchange.posttrade.reports.settlement_questions import (
+        ConfirmationRow,
+        ConfirmationsHead,
+    )
 
 _STATUSES: Final = ("PENDING", "SETTLED", "PART", "FAILED", "BOUGHT_IN", "CANCELED")
 _COLUMNS: Final = (
@@ -67,7 +74,7 @@ def confirmations(
     days = {name: day for name, day in (("first_day", first), ("last_day", last)) if day}
     reader = ledgers_of(config)
     items = reader.ask("confirmations", account=account, symbol=symbol, status=status or "", **days)
-    head = next(items)
+    head: ConfirmationsHead = next(items)
     if not head["is_cleared"]:
         raise Failed(NOT_COUNTED)
     if not head["is_known"]:
@@ -103,14 +110,20 @@ def confirmations(
         say(f"these are the newest {count:,} records: see --limit and --csv")
 
 
-def _cells(record: dict[str, Any]) -> dict[str, Any]:
-    dates = "trade_date", "settlement_date", "settled_on"
-    return (
-        record
-        | {"time": record["time_ns"]}
-        | {name: as_date(record[name]) if record[name] else None for name in dates}
-        | {name: record[name] or None for name in ("match_number", "order_id", "venue")}
-    )
+def _cells(record: ConfirmationRow) -> Cells:
+    def date_or_none(day: int) -> datetime.date | None:
+        return as_date(day) if day else None
+
+    return {
+        **record,
+        "time": record["time_ns"],
+        "trade_date": date_or_none(record["trade_date"]),
+        "settlement_date": date_or_none(record["settlement_date"]),
+        "settled_on": date_or_none(record["settled_on"]),
+        "match_number": record["match_number"] or None,
+        "order_id": record["order_id"] or None,
+        "venue": record["venue"] or None,
+    }
 
 
 def period_named(config: Config, day: int | None, month: str | None) -> str:

@@ -8,7 +8,7 @@ from decimal import Decimal
 from functools import partial
 from itertools import starmap
 from pathlib import Path
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 import click
 
@@ -81,6 +81,9 @@ from replicated_exchange.posttrade.reconciliation.notes import (
     digest_of,
     statement_texts,
 )
+
+if TYPE_CHECKING:
+    from replicated_exchange.posttrade.reconciliation.breaks import BreakFacts
 
 LONGEST_TEXT: Final = 200
 MOST_DIFFERENCES: Final = 20_000
@@ -520,29 +523,40 @@ def _asset_name(asset: str) -> str:
     return asset or "cash"
 
 
-def _amount_text(row: Mapping[str, Any], name: str) -> str:
-    if row.get("fraction") and name != "ours":
-        return f"{row[name] + Decimal(row['fraction']):,f}"
-    return asset_text(row["asset"], row[name])
+def _amount_texts(row: BreakFacts) -> dict[str, str]:
+    """Only a custodian's statement can have a fraction of a share."""
+
+    def with_fraction(amount: int) -> str:
+        if fraction := row.get("fraction"):
+            return f"{amount + Decimal(fraction):,f}"
+        return asset_text(row["asset"], amount)
+
+    return {
+        "ours": asset_text(row["asset"], row["ours"]),
+        "theirs": with_fraction(row["theirs"]),
+        "difference": with_fraction(row["difference"]),
+    }
 
 
-def _table(rows: Sequence[Mapping[str, Any]], total: int, title: str = "open breaks") -> Table:
+def _table(rows: Sequence[BreakFacts], total: int, title: str = "open breaks") -> Table:
     if total > len(rows) and not wants_json():
         say(
             f"these are {len(rows)} of {total:,} breaks; `exchange clearing breaks --all` lists all"
         )
-    cells = (
-        {**row, "asset": _asset_name(row["asset"])}
-        | {name: _amount_text(row, name) for name in _SHOWN[3:6]}
-        for row in rows
-    )
+    cells = ({**row, "asset": _asset_name(row["asset"]), **_amount_texts(row)} for row in rows)
     is_closed = any(row["closed_on"] for row in rows)
     columns = (*_SHOWN, "owner", "note", *(("closed_on", "closed_by") if is_closed else ()))
     return Table(title, cells, columns)
 
 
-def _in_a_file(row: Mapping[str, Any]) -> list[Any]:
+def _in_a_file(row: BreakFacts) -> list[Any]:
     """Shares get the unit of cash, so that one column holds both."""
     unit = 1 if row["asset"] == CASH else 10_000
-    cells = {**row, "asset": _asset_name(row["asset"])} | {n: row[n] * unit for n in _SHOWN[3:6]}
+    cells = {
+        **row,
+        "asset": _asset_name(row["asset"]),
+        "ours": row["ours"] * unit,
+        "theirs": row["theirs"] * unit,
+        "difference": row["difference"] * unit,
+    }
     return [cells.get(name, "") for name in _IN_FILES]

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import asdict
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, NotRequired, TypedDict
 
 import click
 
@@ -47,11 +47,18 @@ from replicated_exchange.oms.trading.dividends import PLAUSIBLE_DAYS, doubts_abo
 from replicated_exchange.oms.trading.payments import note_problem
 
 if TYPE_CHECKING:
+    from replicated_exchange.oms import answers
     from replicated_exchange.posttrade.clearing.inputs import CloseOut, Input
+    from replicated_exchange.posttrade.ledger.answers import LedgerStatus, RunFacts
 
 _SHARES: Final = click.IntRange(1, 10**12)
 _ACCOUNTS_TOGETHER: Final = 200
-_COUNTS_OF_A_RUN: Final = ("trades", "netted", "delivered", "failed")
+
+
+class _Penalty(TypedDict):
+    account: str
+    amount: int
+    partition: NotRequired[int]
 
 
 def read_as(kind: Kind) -> Callable[[click.Context, click.Parameter, Any], Any]:
@@ -103,7 +110,7 @@ def _ask_ledger_first(config: Config, given: Input, force: bool) -> LedgerReader
     return None if objection is None else reader
 
 
-def doubt_about_run(date: int, rules: Mapping[str, Any], today: int = 0) -> str:
+def doubt_about_run(date: int, rules: answers.Clearing, today: int = 0) -> str:
     """Why a run of this date needs --force, or "". `rules` are the nodes' facts of clearing, whose
     date stands still between two trading days."""
     following = min((each for each in rules["due_dates"] if each > rules["last_run"]), default=0)
@@ -145,21 +152,29 @@ def settle(config: Config, date: int | None, no_wait: bool, force: bool) -> None
     reached = (
         each for each in concerned(config) if each.partition not in current_scope().unreached
     )
-    runs = [_run_of(each, date) for each in reached]
-    run = runs[0]
+    runs = {each.partition: _run_of(each, date) for each in reached}
+    sums = {
+        "trades": sum(each["trades"] for each in runs.values()),
+        "netted": sum(each["netted"] for each in runs.values()),
+        "delivered": sum(each["delivered"] for each in runs.values()),
+        "failed": sum(each["failed"] for each in runs.values()),
+    }
+    run: Mapping[str, object]
     if config.partitions:
-        sums = {name: sum(each[name] for each in runs) for name in _COUNTS_OF_A_RUN}
-        run = {"date": date, **sums, "partitions": runs}
+        of_each = [{**each, "partition": number} for number, each in runs.items()]
+        run = {"date": date, **sums, "partitions": of_each}
+    else:
+        (run,) = runs.values()
     await_confirmation(config)
     netting = (
-        f"{counted(run['trades'], 'trade')} with {2 * run['trades']:,} deliveries, "
-        f"{run['netted']:,} after netting"
+        f"{counted(sums['trades'], 'trade')} with {2 * sums['trades']:,} deliveries, "
+        f"{sums['netted']:,} after netting"
     )
     lines = [
-        f"settled {date_text(date)}: {netting if run['trades'] else 'no new trade was due'}",
-        f"{counted(run['delivered'], 'share')} delivered, {run['failed']:,} failed",
+        f"settled {date_text(date)}: {netting if sums['trades'] else 'no new trade was due'}",
+        f"{counted(sums['delivered'], 'share')} delivered, {sums['failed']:,} failed",
     ]
-    if run["failed"]:
+    if sums["failed"]:
         lines[-1] += ": see `exchange clearing fails`"
     if later := [
         date_text(each) for each in ask(config, catalog.CLEARING)["due_dates"] if each > date
@@ -168,19 +183,20 @@ def settle(config: Config, date: int | None, no_wait: bool, force: bool) -> None
     report({"date": date, "run": run}, *lines)
 
 
-def _run_of(config: Config, date: int) -> dict[str, Any]:
+def _run_of(config: Config, date: int) -> RunFacts:
     """The latest run of a date in the ledger of one partition. Raises ExitWith."""
     reader = LedgerReader(config)
     outcome = reader.outcome()
-    run: dict[str, Any] | None = outcome["run"]
+    run = outcome["run"]
     if run is None or run["date"] != date:  # another input has followed
-        runs = [each for each in reader.one("clearing_status")["runs"] if each["date"] == date]
+        status: LedgerStatus = reader.one("clearing_status")
+        runs = [each for each in status["runs"] if each["date"] == date]
         if not runs:
             problem = outcome["refusal"] or "see `exchange clearing status`"
             whose = f" of partition {config.partition}" if config.partitions else ""
             raise Failed(f"the ledger{whose} has not settled {date_text(date)}: {problem}")
         run = max(runs, key=lambda each: each["event_seq"])
-    return run | ({"partition": config.partition} if config.partitions else {})
+    return run
 
 
 @acting_verb(clearing, "accept-gap", "exchange clearing accept-gap")
@@ -348,14 +364,14 @@ def collect(config: Config, names: Sequence[str], dry_run: bool, reference: str)
     for name in names:
         if ask(config, catalog.ACCOUNT, name) is None:
             raise Failed(f"there is no account {name!r}: `exchange accounts list` shows them")
-    chosen, waiting = list[dict[str, Any]](), list[int]()
+    chosen, waiting = list[_Penalty](), list[int]()
     for partition, found in accrued:
         own = [each for each in found if not names or each["account"] in names]
         chosen += own
         waiting += [] if dry_run else _collect(partition, own, reference)
     end_if_waiting(waiting)
     title = "Penalties to collect" if dry_run else "Collected penalties"
-    shown = [each | {"amount": format_exactly(each["amount"])} for each in chosen]
+    shown = [{**each, "amount": format_exactly(each["amount"])} for each in chosen]
     table = Table(
         title, shown, ["account", "amount", *(["partition"] if config.partitions else [])]
     )
@@ -363,7 +379,7 @@ def collect(config: Config, names: Sequence[str], dry_run: bool, reference: str)
     report(facts, table if chosen else "no penalties have accrued")
 
 
-def _penalties(config: Config) -> list[dict[str, Any]]:
+def _penalties(config: Config) -> list[_Penalty]:
     """Those that have accrued in one partition. Raises ExitWith."""
     reader = LedgerReader(config)
     if not reader.catch_up():
@@ -371,13 +387,14 @@ def _penalties(config: Config) -> list[dict[str, Any]]:
             "the ledger is not up to date, so the amounts are unknown: try again, "
             "unless `exchange status` says that clearing waits"
         )
+    accrued: list[_Penalty]
     _, *accrued = reader.ask("clearing_penalties")
-    return [
-        each | ({"partition": config.partition} if config.partitions else {}) for each in accrued
-    ]
+    if config.partitions:
+        return [{**each, "partition": config.partition} for each in accrued]
+    return accrued
 
 
-def _collect(config: Config, penalties: list[dict[str, Any]], reference: str) -> list[int]:
+def _collect(config: Config, penalties: list[_Penalty], reference: str) -> list[int]:
     """Return the numbers of the changes that wait. Raises ExitWith."""
     rows = [(each["account"], each["amount"]) for each in penalties]
 

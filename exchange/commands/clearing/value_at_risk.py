@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Collection, Mapping, Sequence
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final, TypedDict
 
 import click
 
@@ -19,6 +19,7 @@ from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.records.price_files import Prices, read_prices
 from replicated_exchange.exchange.terminal import streams
 from replicated_exchange.exchange.terminal.output import (
+    Cells,
     counted,
     listed,
     say,
@@ -35,6 +36,9 @@ from replicated_exchange.posttrade.exposure.report import STRESS_BPS, WINDOW, Ba
 from replicated_exchange.posttrade.exposure.returns import LONGEST_GAP
 from replicated_exchange.posttrade.reports.selection import Selection
 from replicated_exchange.posttrade.tables import Column, Kind
+
+if TYPE_CHECKING:
+    from replicated_exchange.posttrade.reports.risk import BacktestRow, PortfolioRow, PortfoliosHead
 
 _AMOUNTS: Final = ("equity", "long", "short", "net", "gross", "var", "worst_loss")
 _COLUMNS: Final = (
@@ -55,6 +59,20 @@ _DAY_COLUMNS: Final = (
     Column("is_exceeded", Kind.FLAG),
 )
 _CENT: Final = 100
+
+
+class _Facts(TypedDict):
+    """The keys that the JSON has beside its rows."""
+
+    date: str
+    history_days: int
+    is_complete: bool
+    warnings: list[str]
+
+
+class _ImportedPrices(TypedDict):
+    price_dates: list[int]
+    prices: dict[str, list[int]]
 
 
 @config_verb(clearing, "risk", "exchange clearing risk --by sector --firm FIRM1")
@@ -131,7 +149,7 @@ def risk(
             warnings.append("sectors are left out, because the nodes do not answer")
     values: dict[str, Any] = {"date": date or 0, "sectors": sectors, **names}
     if sources:
-        values |= _imported(read_prices(sources, columns, warn), values["date"])
+        values.update(_imported(read_prices(sources, columns, warn), date or 0))
     if backtest:
         head, *rows = reading.open("risk_backtest", **values)
     else:
@@ -149,15 +167,22 @@ def risk(
         )
     if not head["is_counted"]:
         raise Failed(NOT_COUNTED)
-    facts = {"date": date_text(head["date"]), "history_days": head["history_days"]}
-    facts |= {"is_complete": not warnings, "warnings": warnings}
-    (_show_days if backtest else _show_portfolios)(head, rows, facts, as_csv)
+    facts = _Facts(
+        date=date_text(head["date"]),
+        history_days=head["history_days"],
+        is_complete=not warnings,
+        warnings=warnings,
+    )
+    if backtest:
+        _show_days(rows, facts, as_csv)
+    else:
+        _show_portfolios(head, rows, facts, as_csv)
     lacking = {symbol for row in rows for symbol in row.get("without_history", ())}
     if sources and lacking:
         say(_why_prices_lack(lacking, values["prices"]))
 
 
-def _imported(found: Mapping[str, Prices], last_date: int) -> dict[str, Any]:
+def _imported(found: Mapping[str, Prices], last_date: int) -> _ImportedPrices:
     """The keywords of the question, with the dates that its 501 closes can reach."""
     dates = sorted(
         {day for prices in found.values() for day in prices if day <= (last_date or day)}
@@ -192,13 +217,13 @@ def _sectors(config: Config, wanted: str) -> dict[str, list[str]]:
 
 
 def _show_portfolios(
-    head: Mapping[str, Any], rows: list[dict[str, Any]], facts: dict[str, Any], as_csv: bool
+    head: PortfoliosHead, rows: list[PortfolioRow], facts: _Facts, as_csv: bool
 ) -> None:
     lacking = sorted({symbol for row in rows for symbol in row["without_history"]})
     if wants_json():
         _write(_COLUMNS, rows, "portfolios", facts)
     elif as_csv:
-        texts = [row | {"without_history": " ".join(row["without_history"])} for row in rows]
+        texts = [{**row, "without_history": " ".join(row["without_history"])} for row in rows]
         _write(_COLUMNS, texts)
     else:
         title = f"exposure and VaR (99 %, one day) at the close of {facts['date']}"
@@ -220,21 +245,19 @@ def _show_portfolios(
         say("the estimate counts these positions with a stress loss; --prices imports a history")
 
 
-def _shown(row: dict[str, Any]) -> dict[str, Any]:
+def _shown(row: PortfolioRow) -> Cells:
     untested = {} if row["backtest_days"] else {"backtest_days": None, "exceedances": None}
-    return row | {"name": row["name"] or "(none)"} | untested
+    return {**row, "name": row["name"] or "(none)", **untested}
 
 
-def _show_days(
-    head: Mapping[str, Any], rows: list[dict[str, Any]], facts: dict[str, Any], as_csv: bool
-) -> None:
+def _show_days(rows: list[BacktestRow], facts: _Facts, as_csv: bool) -> None:
     result = Backtest(len(rows), sum(row["is_exceeded"] for row in rows))
-    rows = [row | {"date": as_date(row["date"])} for row in rows]
+    days = [{**row, "date": as_date(row["date"])} for row in rows]
     if wants_json() or as_csv:
         sums = {"backtest_days": result.days, "exceedances": result.exceedances}
-        _write(_DAY_COLUMNS, rows, "days", facts | sums | {"zone": result.zone})
+        _write(_DAY_COLUMNS, days, "days", {**facts, **sums, "zone": result.zone})
     else:
-        _print(_DAY_COLUMNS, rows)
+        _print(_DAY_COLUMNS, days)
     zone = f"zone {result.zone}" if result.zone else f"a zone needs {WINDOW} days"
     sentence = (
         f"{counted(result.exceedances, 'exceedance')} in {counted(result.days, 'day')}: {zone}"
@@ -246,9 +269,9 @@ def _show_days(
 
 def _write(
     columns: Sequence[Column],
-    rows: list[Any],
+    rows: Sequence[Cells],
     key: str = "",
-    facts: Mapping[str, Any] | None = None,
+    facts: Mapping[str, object] | None = None,
 ) -> None:
     cells = ([row.get(each.name) for each in columns] for row in rows)
     if wants_json():

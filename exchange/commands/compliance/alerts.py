@@ -10,7 +10,7 @@ from datetime import tzinfo
 from functools import partial
 from itertools import zip_longest
 from pathlib import Path
-from typing import Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final, Literal, TypeVar, Unpack, overload
 
 import click
 
@@ -49,6 +49,7 @@ from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.connections.nodes import Nodes
 from replicated_exchange.exchange.records.alert_reader import AlertReader
 from replicated_exchange.exchange.terminal.output import (
+    Cells,
     Table,
     counted,
     report,
@@ -67,6 +68,22 @@ from replicated_exchange.posttrade.missed_events import Missed
 from replicated_exchange.posttrade.surveillance import notes
 from replicated_exchange.posttrade.surveillance.alerts import shown_metrics
 from replicated_exchange.posttrade.surveillance.parameters import RULES, Parameters
+
+if TYPE_CHECKING:
+    from replicated_exchange.posttrade.surveillance.answers import (
+        AlertExport,
+        AlertList,
+        AlertPage,
+        AlertQuestion,
+        AlertRow,
+        AlertSummary,
+        BookLevels,
+        Evidence,
+        HistoryEntry,
+        SettingsAnswer,
+        ShownAlert,
+        StepOutcome,
+    )
 
 RUN_ROWS_MAX: Final = 1_000
 """The alerts that a run prints. Its file has all."""
@@ -99,7 +116,7 @@ def _log_end(config: Config) -> int:
     return 0
 
 
-def refuse_unknown(config: Config, selected: Mapping[str, Any]) -> None:
+def refuse_unknown(config: Config, selected: AlertQuestion) -> None:
     """A misspelled name must not look like an account without alerts."""
     account, symbol = selected["account"], selected["symbol"]
     if not (account or symbol):
@@ -113,7 +130,27 @@ def refuse_unknown(config: Config, selected: Mapping[str, Any]) -> None:
             raise Failed(str(error)) from error
 
 
-def ask_alerts(config: Config, question: str, **values: Any) -> dict[str, Any]:
+@overload
+def ask_alerts(
+    config: Config, question: Literal["list"], **values: Unpack[AlertQuestion]
+) -> AlertPage: ...
+@overload
+def ask_alerts(
+    config: Config, question: Literal["show"], **values: Unpack[AlertQuestion]
+) -> ShownAlert: ...
+@overload
+def ask_alerts(
+    config: Config, question: Literal["step"], **values: Unpack[AlertQuestion]
+) -> StepOutcome: ...
+@overload
+def ask_alerts(
+    config: Config, question: Literal["export"], **values: Unpack[AlertQuestion]
+) -> AlertExport: ...
+@overload
+def ask_alerts(
+    config: Config, question: Literal["settings"], **values: Unpack[AlertQuestion]
+) -> SettingsAnswer: ...
+def ask_alerts(config: Config, question: str, **values: Unpack[AlertQuestion]) -> object:
     """The answer includes all that has happened before the call, or comes with a warning."""
     from replicated_exchange.posttrade.surveillance.merging import merged
 
@@ -122,7 +159,7 @@ def ask_alerts(config: Config, question: str, **values: Any) -> dict[str, Any]:
         return merged(parts, question, values) if parts[1:] else parts[0](question, values)
 
 
-def _ask_one(config: Config, question: str, values: Mapping[str, Any]) -> dict[str, Any]:
+def _ask_one(config: Config, question: str, values: Mapping[str, object]) -> Any:
     from replicated_exchange.exchange.records.all_stores import naming
 
     end = _log_end(config) if config.has_surveillance else 0
@@ -142,14 +179,22 @@ def no_such_alert(alert_id: str) -> Exception:
     )
 
 
-def _row(alert: Mapping[str, Any], zone: tzinfo) -> dict[str, Any]:
-    row = {
+def _summary_cells(alert: AlertSummary, zone: tzinfo) -> Cells:
+    return {
         **alert,
         "time": _second(alert["time_ns"], zone),
         "accounts": " ".join(alert["accounts"]),
     }
-    outcome = (alert.get("closed") or {}).get("outcome")
-    return row | {"owner": alert.get("owner") or "", "outcome": outcome or ""}
+
+
+def _row(alert: AlertRow, zone: tzinfo) -> Cells:
+    closed = alert.get("closed")
+    outcome = closed.get("outcome") if closed else None
+    return {
+        **_summary_cells(alert, zone),
+        "owner": alert.get("owner") or "",
+        "outcome": outcome or "",
+    }
 
 
 def selection_options(command: _Function) -> _Function:
@@ -175,19 +220,22 @@ def selection_options(command: _Function) -> _Function:
 
 
 def selection(
-    config: Config, status: str | None, start: str | None, end: str | None, **values: Any
-) -> dict[str, Any]:
+    config: Config, start: str | None, end: str | None, **values: Unpack[AlertQuestion]
+) -> AlertQuestion:
     """The filters of the questions "list" and "export"."""
     if values["owner"] and values["unowned"]:
         raise click.UsageError("give either --owner or --unowned")
-    status = "" if status == "all" else status or ("closed" if values["outcome"] else "open")
-    values |= {"rule": values["rule"] or "", "outcome": values["outcome"] or ""}
+    chosen = values.pop("status")
+    status = "" if chosen == "all" else chosen or ("closed" if values["outcome"] else "open")
+    # An option that is not given is None.
+    values["rule"] = values["rule"] or ""
+    values["outcome"] = values["outcome"] or ""
     if start or end:
         values["from_ns"], values["to_ns"] = time_range(start, end, trade_calendar(config))
     return {"status": status, **values}
 
 
-def warn_of_gaps(config: Config, found: Mapping[str, Any]) -> None:
+def warn_of_gaps(config: Config, found: AlertList | AlertExport) -> None:
     for gap in found.get("gaps", ()):
         warn(Missed(**gap).sentence("the alerts are", trade_calendar(config).zone))
 
@@ -219,24 +267,25 @@ def show(config: Config, alert_id: str) -> None:
     alert, zone = ask_alerts(config, "show", id=alert_id)["alert"], trade_calendar(config).zone
     if alert is None:
         raise no_such_alert(alert_id)
-    alert["kyc"] = _kyc_states(config, alert["accounts"])
+    kyc = _kyc_states(config, alert["accounts"])
     who = ", ".join(alert["accounts"]) + (f" in {alert['symbol']}" if alert["symbol"] else "")
     parts: list[str | Table] = [
         f"{alert['id']}: {who}, {time_text(alert['time_ns'], zone)}",
         alert["summary"],
         status_text(alert, zone),
-        f"KYC: {'the nodes do not answer' if alert['kyc'] is None else _pairs(alert['kyc'])}",
+        f"KYC: {'the nodes do not answer' if kyc is None else _pairs(kyc)}",
         f"metrics: {_pairs(shown_metrics(alert, zone))}",
     ]
     if alert["parameters"]:
         parts.append(f"parameters of version {alert['version']}: {_pairs(alert['parameters'])}")
     with_dates = alert["time_ns"] - alert["start_ns"] > 3_600 * 10**9 or not alert["symbol"]
     parts.append(Table("evidence", (_step(each, zone, with_dates) for each in alert["evidence"])))
-    for name in ("before", "after") if alert["symbol"] else ():
-        parts.append(_book(name, alert[f"book_{name}"], zone))
+    if alert["symbol"]:
+        books = {"before": alert["book_before"], "after": alert["book_after"]}
+        parts += (_book(name, book, zone) for name, book in books.items() if book)
     if alert["history"]:
         parts.append(Table("history", (_entry(each, zone) for each in alert["history"])))
-    report(alert, *parts)
+    report({**alert, "kyc": kyc}, *parts)
 
 
 def _kyc_states(config: Config, accounts: Sequence[str]) -> dict[str, str] | None:
@@ -251,7 +300,7 @@ def _kyc_states(config: Config, accounts: Sequence[str]) -> dict[str, str] | Non
     return None
 
 
-def _entry(entry: Mapping[str, Any], zone: tzinfo) -> dict[str, str]:
+def _entry(entry: HistoryEntry, zone: tzinfo) -> dict[str, str]:
     what = entry["summary"] + f", approved by {entry['approved_by']}" * bool(entry["approved_by"])
     what += f", without effect: {entry['problem']}" * bool(entry["problem"])
     time = _second(entry["time_ns"], zone)
@@ -262,11 +311,11 @@ def _second(time_ns: int, zone: tzinfo) -> str:
     return time_text(time_ns, zone)[:19].replace("T", " ")
 
 
-def _pairs(values: Mapping[str, Any]) -> str:
+def _pairs(values: Mapping[str, object]) -> str:
     return " ".join(f"{name}={value}" for name, value in values.items())
 
 
-def status_text(alert: Mapping[str, Any], zone: tzinfo) -> str:
+def status_text(alert: AlertRow, zone: tzinfo) -> str:
     if (closed := alert["closed"]) is None:
         return f"open, owned by {alert['owner']}" if alert["owner"] else "open"
     outcome = f" as {closed['outcome']}" if closed["outcome"] else ""
@@ -279,7 +328,7 @@ def _clock(time_ns: int, zone: tzinfo, with_date: bool = False) -> str:
     return f"{time_text(time_ns, zone)[start:19].replace('T', ' ')}.{time_ns // 10**6 % 1_000:03}"
 
 
-def _step(step: Mapping[str, Any], zone: tzinfo, with_date: bool) -> dict[str, Any]:
+def _step(step: Evidence, zone: tzinfo, with_date: bool) -> dict[str, str]:
     what = f"{step['what']} ({step['note']})" if step["note"] else step["what"]
     row = {"event": str(step["event_seq"]), "time": _clock(step["time_ns"], zone, with_date)}
     row |= {"account": step["account"], "what": what}
@@ -290,7 +339,7 @@ def _step(step: Mapping[str, Any], zone: tzinfo, with_date: bool) -> dict[str, A
     return row | {"order": str(step["order_id"]), "terms": terms}
 
 
-def _book(name: str, book: Mapping[str, Any], zone: tzinfo) -> Table:
+def _book(name: str, book: BookLevels, zone: tzinfo) -> Table:
     def cells(level: Sequence[int] | None) -> tuple[str, str]:
         return (format_price(level[0]), f"{level[1]:,}") if level else ("", "")
 
@@ -454,7 +503,9 @@ def run(
     days = as_date(start), as_date(end or start)
     if days[1] < days[0]:
         raise click.UsageError("--to is before --from")
-    changes, counts, shown = _changes(words), Counter[str](), list[dict[str, Any]]()
+    changes = _changes(words)
+    counts: Counter[str] = Counter()
+    shown: list[AlertSummary] = []
     with opened(config, location, key) as archive, ExitStack() as stack:
         if not (spans := alert_runs.counting_spans(archive, *days)):
             raise Failed(
@@ -477,5 +528,5 @@ def run(
     facts = {"days": dates, "total": counts.total(), "by_rule": dict(counts), "alerts": shown}
     by_rule = "".join(f", {name} {count:,}" for name, count in counts.most_common())
     summary = f"{counted(len(dates), 'day')}: {counted(counts.total(), 'alert')}{by_rule}"
-    table = Table("alerts", (_row(each, zone) for each in shown), _COLUMNS)
+    table = Table("alerts", (_summary_cells(each, zone) for each in shown), _COLUMNS)
     report(facts, *([table] if shown else []), summary)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from contextlib import ExitStack
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import click
 
@@ -39,16 +39,27 @@ from replicated_exchange.oms.operators.cases import (
 )
 from replicated_exchange.posttrade.consumer import Unavailable
 
+if TYPE_CHECKING:
+    from replicated_exchange.posttrade.surveillance.answers import AlertQuestion, StepOutcome
+
 _alerts_argument = click.argument("alert_ids", metavar="ALERT...", nargs=-1, required=True)
 
 
 def _work(config: Config, step: CaseStep, alert_ids: Sequence[str], value: str = "") -> None:
     """Take one step in each case, or in none if one of them does not allow it."""
     text, zone = reason().strip(), trade_calendar(config).zone
-    asked = {"step": step, "value": value, "text": text, "operator": operator_name(config)}
+    asked: AlertQuestion = {
+        "step": step,
+        "value": value,
+        "text": text,
+        "operator": operator_name(config),
+    }
     with as_usage():
         commands = {each: case_command(step, each, value, text) for each in alert_ids}
-    found = {each: ask_alerts(config, "step", id=each, **asked) for each in commands}
+    found: dict[str, StepOutcome] = {}
+    for each in commands:
+        question: AlertQuestion = {"id": each, **asked}
+        found[each] = ask_alerts(config, "step", **question)
     for alert_id, before in found.items():
         if before["alert"] is None:
             raise no_such_alert(alert_id)
@@ -57,19 +68,22 @@ def _work(config: Config, step: CaseStep, alert_ids: Sequence[str], value: str =
     if new := [each for each in commands if not found[each]["is_done"]]:
         submit(config, [commands[each] for each in new])
     for each in new:
-        after = ask_alerts(config, "step", id=each, after=found[each]["event_seq"], **asked)
+        again: AlertQuestion = {"id": each, "after": found[each]["event_seq"], **asked}
+        after = ask_alerts(config, "step", **again)
         found[each] = after if after["alert"] else found[each]
     if problems := [each["problem"] for each in found.values() if each["problem"]]:
         raise Failed(f"a colleague was faster: {'; '.join(problems)}")
 
-    def line(after: dict[str, Any]) -> str:
+    def line(after: StepOutcome) -> str:
         if not after["is_done"]:
             return UNCONFIRMED
+        assert after["alert"] is not None, "an unknown alert was refused above"
         return "the note is added" if step is CaseStep.NOTE else status_text(after["alert"], zone)
 
-    facts: dict[str, Any] = {"alerts": [each["alert"] for each in found.values()]}
+    rows = [each["alert"] for each in found.values() if each["alert"]]
+    facts: dict[str, object] = {"alerts": rows}
     if step is CaseStep.CLOSE:
-        facts["closed"] = {each["id"]: each["closed"] for each in facts["alerts"]}
+        facts["closed"] = {each["id"]: each["closed"] for each in rows}
     report(facts, *(f"{alert_id}: {line(after)}" for alert_id, after in found.items()))
 
 
@@ -161,8 +175,12 @@ def export(
         raise click.UsageError("name one alert, or else select a list with options")
     if output.exists() or not output.absolute().parent.is_dir():
         raise Failed(f"{output} cannot be created: give a new name in an existing folder")
-    selected = {"id": alert_id} if alert_id else selection(config, **options)
-    asked = selected | {"format": file_format, "zone": str(trade_calendar(config).zone)}
+    selected: AlertQuestion = {"id": alert_id} if alert_id else selection(config, **options)
+    asked: AlertQuestion = {
+        **selected,
+        "format": file_format,
+        "zone": str(trade_calendar(config).zone),
+    }
     found = ask_alerts(config, "export", **asked)
     if alert_id and found["text"] is None:
         raise no_such_alert(alert_id)
@@ -175,6 +193,7 @@ def export(
     submit(config, [command])
     if alert_id:  # the history in the file ends with this export
         found = ask_alerts(config, "export", **asked)
+    assert found["text"] is not None, "only an unknown alert has no text"
     try:
         write_file(output, found["text"].encode(), PRIVATE, is_new=True)
     except OSError as error:

@@ -14,7 +14,7 @@ from dataclasses import replace
 from ipaddress import IPv4Address
 from itertools import chain
 from pathlib import Path
-from typing import Any, Final, TypedDict, TypeVar
+from typing import TYPE_CHECKING, Any, Final, TypedDict, TypeVar
 
 import click
 
@@ -39,6 +39,9 @@ from replicated_exchange.exchange.terminal.output import Table, report, say, war
 from replicated_exchange.marketdata.settings import LineSettings
 from replicated_exchange.marketdata.tools import replay as replays
 from replicated_exchange.oms.settlement_dates import date_text
+
+if TYPE_CHECKING:
+    from replicated_exchange.posttrade.history.answers import DayList
 
 REPLAY_LINE_A: Final = Address("239.10.11.1", 5011)
 REPLAY_LINE_B: Final = Address("239.10.11.2", 5012)
@@ -82,7 +85,7 @@ def _run(config: Config, work: Coroutine[None, None, _Result]) -> _Result:
         raise Failed(f"{error}: choose another folder") from error
 
 
-def _warn_of_gaps(days: dict[str, Any]) -> None:
+def _warn_of_gaps(days: DayList) -> None:
     for gap in days.get("gaps", ()):
         end = gap["to"] or "the start of the next trading day"
         warn(

@@ -114,7 +114,7 @@ class Reading:
         items = self._merged(question, values)
         return chain(list(islice(items, 1)), items)  # every store has then given its state
 
-    def _merged(self, question: str, values: dict[str, Any]) -> Iterator[Any]:
+    def _merged(self, question: str, values: dict[str, object]) -> Iterator[Any]:
         from replicated_exchange.posttrade.merged.answers import merged
 
         with reraised(Unavailable, Failed):
@@ -170,7 +170,7 @@ class _Part:
         self.state = self.state or state
         return items
 
-    def _items(self, question: str, values: dict[str, Any]) -> Iterator[Any]:
+    def _items(self, question: str, values: dict[str, object]) -> Iterator[Any]:
         with (
             reraised(Unavailable, Failed),
             reraised(ValueError, click.UsageError),

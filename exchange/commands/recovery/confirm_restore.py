@@ -6,7 +6,7 @@ import re
 from collections.abc import Mapping, Sequence
 from contextlib import ExitStack
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
 import click
 
@@ -54,6 +54,7 @@ if TYPE_CHECKING:
     from replicated_exchange.exchange.lost_events.copies import Places
     from replicated_exchange.exchange.lost_events.items import Item
     from replicated_exchange.exchange.lost_events.listing import UndoneFacts
+    from replicated_exchange.posttrade.status import LaterEventsFacts, PartStatus
 
 _ALL: Final = "all"
 _LOOK_EVERY_S: Final = 0.2
@@ -63,7 +64,7 @@ _WATCHED_S: Final = 2.0
 _OUTSIDE: Final = ("store", "clearing", "kafka", "archive", "notifications")
 """The parts of the post-trade process that may write outside the data folder."""
 
-Parts = dict[str, dict[str, Any]]
+Parts: TypeAlias = "dict[str, PartStatus]"
 
 
 def _events_or_all(_: click.Context, __: click.Parameter, said: Sequence[str]) -> list[str]:
@@ -285,7 +286,7 @@ class _Turn:
         self.booking = self.rebooking
         """None if this run only shows the list."""
         self.is_confirmed = not self.gaps
-        self.destinations: Parts = {}
+        self.destinations: dict[str, LaterEventsFacts] = {}
         self.unknown: list[str] = []
         self.still_waiting: list[str] = []
         self._confirmed: list[Gap] = []
@@ -419,7 +420,10 @@ def _parts(config: Config) -> Parts | None:
         from replicated_exchange.posttrade.notifications.watcher import watcher_name
 
         name, of_home = watcher_name(config.partition), system.run(post_trade_status(home, 0))
-        away = {"event_seq": 0, "problem": "the post-trade process of partition 0 does not answer"}
+        away: PartStatus = {
+            "event_seq": 0,
+            "problem": "the post-trade process of partition 0 does not answer",
+        }
         parts[name] = of_home["parts"].get(name, away)
     return parts
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Any, Final
+from typing import TYPE_CHECKING, Final
 
 import click
 
@@ -17,6 +17,9 @@ from replicated_exchange.exchange.commands.options import (
 from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.terminal.output import report, say
+
+if TYPE_CHECKING:
+    from replicated_exchange.posttrade.skip_gap import PartGap
 
 _SILENCE_S: Final = 60.0
 _EFFECTS: Final = {
@@ -58,7 +61,7 @@ def skip_gap(config: Config, yes: bool) -> None:
         )
         raise ConfigError("addresses.posttrade_web", problem, '"127.0.0.1:8096"')
     with reraised(Unavailable, Failed):
-        gaps = list(remote.ask(port, "list", {}, _SILENCE_S, remote.GAPS_PATH))
+        gaps: list[PartGap] = list(remote.ask(port, "list", {}, _SILENCE_S, remote.GAPS_PATH))
         for gap in gaps:
             say(_described(config, gap))
         if agreed := {gap["part"]: gap["event_seq"] for gap in gaps if gap["can_skip"]}:
@@ -70,10 +73,15 @@ def skip_gap(config: Config, yes: bool) -> None:
     report({"gaps": gaps, "skipped": list(agreed)}, sentence)
 
 
-def _described(config: Config, gap: dict[str, Any]) -> str:
+def _described(config: Config, gap: PartGap) -> str:
     from replicated_exchange.posttrade.missed_events import Missed
 
-    missed = Missed(*(gap[name] for name in Missed._fields))
+    missed = Missed(
+        event_seq=gap["event_seq"],
+        first_event_seq=gap["first_event_seq"],
+        from_ns=gap["from_ns"],
+        to_ns=gap["to_ns"],
+    )
     first, last = missed.first_event_seq, missed.event_seq
     period = f", {missed.period(local_calendar(config).zone)}" if missed.from_ns else ""
     effect = _EFFECTS[gap["part"]].format(next=last + 1)
