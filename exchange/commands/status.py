@@ -361,7 +361,7 @@ def _survey(config: Config) -> _Survey:
 def _answering_cells(node: _AnsweringNode) -> Cells:
     return {
         "node": node["node_id"],
-        "role": node["role"],
+        "role": node.get("role", "down"),
         "term": node.get("term"),
         "commit": node["commit_index"],
         "applied": node["applied_index"],

@@ -275,6 +275,16 @@ def test_only_an_operator_ends_a_lost_finding_of_the_kyc_provider():
     assert not now.give(item.command).items(lost)[0].is_open
 
 
+@pytest.mark.parametrize("kind", [Kind.REVOKE_USER, Kind.REVOKE_USER_KEY])
+def test_a_lost_revocation_is_done_if_its_repetition_finds_nothing_to_revoke(kind):
+    lost, now = History(1), History(2)
+    lost.note(event("OPERATOR_ACTED", command=(int(kind), "gone")))
+    (item,) = now.items(lost)
+    assert item.is_open
+    assert not now.act("ann", *item.command).has_effect
+    assert [each.standing for each in now.items(lost)] == ["done"]
+
+
 def test_an_exchange_that_has_lost_nothing_books_nothing_again():
     command = History(2).command_for(History(1).give(cash(-7)))
     assert "no events were ever lost" in Operators(1).act("ann", *command).problem

@@ -72,7 +72,7 @@ class _Facts(TypedDict):
 
 class _ImportedPrices(TypedDict):
     price_dates: list[int]
-    prices: dict[str, list[int]]
+    prices: dict[str, list[float]]
 
 
 @config_verb(clearing, "risk", "exchange clearing risk --by sector --firm FIRM1")

@@ -521,7 +521,7 @@ def run(
             if len(shown) < RUN_ROWS_MAX:
                 shown.append(alert.as_summary())
             if file is not None:
-                file.write(json.dumps(alert.as_summary() | alert.details).encode() + b"\n")
+                file.write(json.dumps({**alert.as_summary(), **alert.details}).encode() + b"\n")
     dates, zone = sorted({span.segment.day for span in spans}), trade_calendar(config).zone
     if counts.total() > len(shown):
         say(f"these are the first {len(shown):,} of {counts.total():,} alerts; --output has all")

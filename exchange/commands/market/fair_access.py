@@ -125,8 +125,11 @@ def show_report(
             "the rules",
         )
         return
-    tables = (Table(f"{name}; times in ms", list(map(_shown, facts[name]))) for name in facts)
-    report(facts, *tables)
+    report(
+        facts,
+        Table("instruments; times in ms", map(_shown, facts["instruments"])),
+        Table("firms; times in ms", map(_shown, facts["firms"])),
+    )
 
 
 def _shown(row: Cells) -> Cells:

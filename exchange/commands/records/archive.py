@@ -368,8 +368,8 @@ async def _flush(config: Config, timeout_s: int | None) -> int:
                 "process waits"
             )
         status = None if watched is None else await post_trade_status(config, wanted)
-        part = status["parts"].get("archive", {}) if status else {}
-        if "later_events" in part:
+        part = status["parts"].get("archive") if status else None
+        if part and "later_events" in part:
             raise Failed(part["problem"])
         if system.monotonic() > progress_s:
             progress_s = float("inf")

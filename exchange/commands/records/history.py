@@ -116,7 +116,7 @@ def list_verb(config: Config, first: int | None, last: int | None) -> int:
             "bytes": f"{sum(sizes):,}",
         }
         for day in found["days"]
-        for sizes in [[each["bytes"] for each in day["files"] if each["sha256"]]]
+        for sizes in [[each["bytes"] or 0 for each in day["files"] if each["sha256"]]]
     )
     report(found, Table(f"days in {found['timeZone']}", rows), *filter(None, [found["note"]]))
     return EXIT_OK
