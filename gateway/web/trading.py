@@ -682,7 +682,7 @@ def _entered_long_ago(account: str, name: str, request: Request | None, is_same:
     rejection of a duplicate has the state of the order, while the exchange remembers it."""
     for seq, event in () if request is None else request.events:
         if isinstance(event, OrderRejected) and event.order_id:
-            listed = as_listed(event)
+            listed = as_listed(event)._replace(terms=event.terms, link=event.link)
             if not is_same(listed):
                 raise name_used(name)
             order = adopted(account, seq, system.time_ns(), listed)

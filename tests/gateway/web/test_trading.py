@@ -15,6 +15,7 @@ from replicated_exchange.gateway.http.errors import ApiError, Code
 from replicated_exchange.gateway.web import order_entry
 from replicated_exchange.gateway.web.alpaca.models import order_answer
 from replicated_exchange.gateway.web.journal_queries import OPEN, OrderFilter, Span
+from replicated_exchange.gateway.web.linked_orders import Exits
 from replicated_exchange.gateway.web.order_entry import NotKnown, NotSent, Unanswered
 from replicated_exchange.gateway.web.orders import END_NOT_KEPT, FILL_BUSTED, PENDING
 from replicated_exchange.gateway.web.trading import Closed, OrderChange
@@ -31,8 +32,9 @@ from replicated_exchange.oms.commands import (
 )
 from replicated_exchange.oms.events import EventKind, OrdStatus, TradingState
 from replicated_exchange.oms.events.table import decode
+from replicated_exchange.oms.linked_orders import OrderClass
 from replicated_exchange.oms.state import cancels
-from replicated_exchange.oms.terms import NO_TERMS, Instruction, as_terms
+from replicated_exchange.oms.terms import NO_TERMS, Instruction, Terms, as_terms
 
 ASK = BID._replace(side=SELL, price=101_0000)
 GTC = BID._replace(time_in_force=TimeInForce.GTC)
@@ -442,6 +444,30 @@ def test_a_new_gateway_on_an_old_exchange_takes_the_open_orders_from_the_nodes(t
         assert (copy.is_new, copy.order.status) == (False, OrdStatus.CANCELED)
         assert (await refusal(new.trading.cancel("ACC1", 1))).code == Code.NOT_ALLOWED
         assert (await new.trading.cancel("ACC1", lasting.key)).status == OrdStatus.CANCELED
+
+    in_lab(tmp_path, test)
+
+
+@pytest.mark.parametrize(
+    "wanted",
+    [
+        BID._replace(order_type=OrderType.STOP, price=0, terms=Terms(stop_price=105_0000)),
+        BID._replace(exits=Exits(OrderClass.BRACKET, take_profit=110_0000, stop_price=90_0000)),
+    ],
+    ids=["stop", "bracket"],
+)
+def test_a_copy_whose_first_events_are_deleted_gets_its_order_with_all_terms(tmp_path, wanted):
+    async def test(lab):
+        old = await lab.start("old")
+        first = (await old.trading.enter("ACC1", wanted, "gone")).order
+        await old.trading.cancel("ACC1", first.key)
+        lab.nodes.delete_events()
+        new = await lab.start("new")
+        copy = await new.trading.enter("ACC1", wanted, "gone")
+        assert (copy.is_new, copy.order.status) == (False, OrdStatus.CANCELED)
+        assert (copy.order.key, copy.order.terms) == (first.key, first.terms)
+        other = BID._replace(side=SELL)
+        assert (await refusal(new.trading.enter("ACC1", other, "gone"))).code == Code.NAME_USED
 
     in_lab(tmp_path, test)
 
