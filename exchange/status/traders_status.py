@@ -6,7 +6,6 @@ from __future__ import annotations
 import contextlib
 import json
 import os
-from collections.abc import Mapping
 from pathlib import Path
 from typing import Final, TypedDict
 
@@ -22,18 +21,38 @@ _VERSION: Final = 1
 _FRESH_S: Final = 10.0
 
 
-class TradersStatus(TypedDict):
-    pid: int
+class TradersCounts(TypedDict):
+    """What the traders have done since their start."""
+
+    seed: int
     symbols: list[str]
-    trading: list[str]
-    """The symbols that the traders trade at present."""
     orders: int
     cancels: int
     fills: int
     shares: int
     rejected: dict[str, int]
     """By reason."""
+
+
+class TradersFacts(TradersCounts):
+    """The counts of traders that are running, and what they do at present."""
+
+    trading: list[str]
+    """The symbols that are open."""
     waits_for: str
+
+
+class TradersStatus(TradersFacts):
+    """The content of the status file."""
+
+    pid: int
+
+
+class TradersResult(TradersCounts):
+    """The keys of --json after the traders have stopped."""
+
+    seconds: float
+    cpu_percent: float
 
 
 def guard_of(config: Config, *, takes_two_operators: bool) -> str:
@@ -58,7 +77,7 @@ def status_path(config: Config) -> Path:
     return config.data_dir / "run" / f"{NAME}.status"
 
 
-def write_status(config: Config, facts: Mapping[str, object]) -> None:
+def write_status(config: Config, facts: TradersFacts) -> None:
     """A full disk does not stop the traders; their status then becomes stale."""
     whole = {"version": _VERSION, "pid": os.getpid(), "time_s": system.time(), **facts}
     with contextlib.suppress(OSError):

@@ -28,7 +28,7 @@ from replicated_exchange.exchange.commands.options import (
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.config.process_table import Process
 from replicated_exchange.exchange.machine import log, processes
-from replicated_exchange.exchange.status.traders_status import NAME, read_status
+from replicated_exchange.exchange.status.traders_status import NAME, TradersResult, read_status
 from replicated_exchange.exchange.terminal.output import Table, listed, report, say
 from replicated_exchange.oms.queries import catalog
 
@@ -276,7 +276,7 @@ def _scenario(config: Config, name: str, named: list[str], known: list[str]) -> 
     return scenario
 
 
-def _table(facts: dict[str, Any]) -> Table:
+def _table(facts: TradersResult) -> Table:
     rejected = ", ".join(f"{count:,} {why}" for why, count in facts["rejected"].items())
     values = {
         "instruments": listed(facts["symbols"]),

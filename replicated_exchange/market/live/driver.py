@@ -11,7 +11,7 @@ import ssl
 from abc import ABC, abstractmethod
 from collections import Counter
 from collections.abc import Callable, Sequence
-from typing import Any, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from replicated_exchange.clients.ouch_client import LoginRejected, OuchClient
 from replicated_exchange.cluster.machine import system
@@ -19,6 +19,7 @@ from replicated_exchange.cluster.machine.waits import wait_at_most
 from replicated_exchange.cluster.server.http_library import CLIENT_ERRORS, aiohttp
 from replicated_exchange.cluster.settings import Address
 from replicated_exchange.exchange.config.simulated_traders import SEATS
+from replicated_exchange.exchange.status.traders_status import TradersFacts
 from replicated_exchange.exchange.terminal.output import listed
 from replicated_exchange.market.live.blotter import WINDOW, Blotter, CannotTrade
 from replicated_exchange.market.live.desk import Character, Desk, Listing, Tick
@@ -136,7 +137,7 @@ class Connections(ABC):
             return "market data"
         return ""
 
-    def facts(self) -> dict[str, Any]:
+    def facts(self) -> TradersFacts:
         """The state, and the counts so far."""
         blotters = [session.blotter for session in self._sessions.values()]
         counts = sum((each.counts for each in blotters), Counter[str]())
@@ -146,7 +147,10 @@ class Connections(ABC):
             "symbols": self._chosen or [],
             "trading": trading,
             "waits_for": self.waits_for or ("" if trading else "an instrument to open"),
-            **{name: counts[name] for name in ("orders", "cancels", "fills", "shares")},
+            "orders": counts["orders"],
+            "cancels": counts["cancels"],
+            "fills": counts["fills"],
+            "shares": counts["shares"],
             "rejected": dict(sum((each.rejections for each in blotters), Counter[str]())),
         }
 

@@ -9,7 +9,7 @@ import signal
 import time
 from collections import Counter
 from collections.abc import Callable, Sequence
-from typing import Any, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from replicated_exchange.clients.tasks import cancel
 from replicated_exchange.cluster.machine import system
@@ -18,7 +18,13 @@ from replicated_exchange.cluster.server.small_files import write_file
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.machine import log
 from replicated_exchange.exchange.machine.processes import started_mark_path
-from replicated_exchange.exchange.status.traders_status import NAME, status_path, write_status
+from replicated_exchange.exchange.status.traders_status import (
+    NAME,
+    TradersFacts,
+    TradersResult,
+    status_path,
+    write_status,
+)
 from replicated_exchange.market.live.bar_desk import Play
 from replicated_exchange.market.live.bar_driver import BarDriver
 from replicated_exchange.market.live.driver import Access, Connections, Driver, Plan
@@ -47,7 +53,7 @@ async def trade(
     keeps_orders: bool,
     say: Callable[[str], None],
     play: Play | None = None,
-) -> dict[str, Any]:
+) -> TradersResult:
     """Trade until a signal or for `seconds`, and return the facts of --json. Raises CannotTrade."""
     loop, stop = asyncio.get_running_loop(), asyncio.Event()
     for number in (signal.SIGINT, signal.SIGTERM, signal.SIGQUIT):
@@ -85,8 +91,17 @@ async def trade(
         )
     cpu_s, seconds = time.process_time() - cpu_s, system.monotonic() - started_s
     facts = _facts(drivers)
-    del facts["trading"], facts["waits_for"]
-    return facts | {"seconds": round(seconds, 1), "cpu_percent": round(100 * cpu_s / seconds, 1)}
+    return {
+        "seed": facts["seed"],
+        "symbols": facts["symbols"],
+        "orders": facts["orders"],
+        "cancels": facts["cancels"],
+        "fills": facts["fills"],
+        "shares": facts["shares"],
+        "rejected": facts["rejected"],
+        "seconds": round(seconds, 1),
+        "cpu_percent": round(100 * cpu_s / seconds, 1),
+    }
 
 
 async def _run_all(drivers: Sequence[Connections], stop: asyncio.Event, keeps_orders: bool) -> bool:
@@ -104,13 +119,15 @@ async def _run_all(drivers: Sequence[Connections], stop: asyncio.Event, keeps_or
     return any(results)
 
 
-def _facts(drivers: Sequence[Connections]) -> dict[str, Any]:
+def _facts(drivers: Sequence[Connections]) -> TradersFacts:
     """As Connections.facts. The traders wait only while no partition trades."""
     parts = [each.facts() for each in drivers]
     facts = parts[0]
     for part in parts[1:]:
-        for name in ("symbols", "trading", "orders", "cancels", "fills", "shares"):
-            facts[name] = facts[name] + part[name]
+        facts["symbols"] = facts["symbols"] + part["symbols"]
+        facts["trading"] = facts["trading"] + part["trading"]
+        for name in ("orders", "cancels", "fills", "shares"):
+            facts[name] += part[name]
         facts["rejected"] = dict(Counter(facts["rejected"]) + Counter(part["rejected"]))
         facts["waits_for"] = part["waits_for"] and facts["waits_for"]
     return facts
