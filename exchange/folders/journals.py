@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Sequence
 from pathlib import Path
-from typing import NamedTuple, TypedDict
+from typing import NamedTuple, NotRequired, TypedDict
 
 from replicated_exchange.cluster.codec import batch_payload
 from replicated_exchange.cluster.replication.replica import Replica
@@ -76,7 +76,11 @@ class StateFacts(TypedDict):
     applied_commands: int
     sessions: int
     open_orders: int
-    books: list[list[str | int | None]]
+    books: list[tuple[str, int, int, int | None, int | None]]
+    day: NotRequired[str]
+    part: NotRequired[int]
+    is_lost: NotRequired[bool]
+    """These three are added to the replay of an archive."""
 
 
 def describe(rebuilt: Rebuilt) -> StateFacts:
@@ -100,7 +104,8 @@ def describe(rebuilt: Rebuilt) -> StateFacts:
     }
 
 
-def _book(symbol: str, book: OrderBook[Order]) -> list[str | int | None]:
+def _book(symbol: str, book: OrderBook[Order]) -> tuple[str, int, int, int | None, int | None]:
     bids, asks = list(book.orders(Side.BUY)), list(book.orders(Side.SELL))
-    best = [orders[0].price if orders else None for orders in (bids, asks)]
-    return [symbol, len(bids), len(asks), *best]
+    best_bid = bids[0].price if bids else None
+    best_ask = asks[0].price if asks else None
+    return symbol, len(bids), len(asks), best_bid, best_ask

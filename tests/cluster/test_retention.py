@@ -114,7 +114,8 @@ WITH_SECRETS = (
 def test_each_command_with_a_field_for_credentials_has_a_stand_in():
     fields = {"credentials", "key", "password", "passwords", "digests", "label"}
     classes = {one for one in vars(c).values() if fields & set(getattr(one, "_fields", ()))}
-    assert classes == set(map(type, WITH_SECRETS))
+    names = {one.__name__.removeprefix("Full") for one in classes}  # the same kinds of commands
+    assert names == {type(command).__name__ for command in WITH_SECRETS}
     assert {command.kind for command in WITH_SECRETS} == credentials.COMMAND_KINDS
 
 

@@ -41,6 +41,7 @@ from replicated_exchange.oms.calendar import Calendar, zone_named
 from replicated_exchange.oms.settlement_dates import date_text
 
 if TYPE_CHECKING:
+    from replicated_exchange.exchange.folders.journals import StateFacts
     from replicated_exchange.posttrade.archive.history import Day
     from replicated_exchange.posttrade.archive.manifest import Manifest
     from replicated_exchange.posttrade.archive.reading import Archive
@@ -389,7 +390,7 @@ async def _flush(config: Config, timeout_s: int | None) -> int:
 # --- replay ---------------------------------------------------------------------------------------
 
 
-def replayed(found: Archive, at: int | None, moment: str | None) -> dict[str, Any]:
+def replayed(found: Archive, at: int | None, moment: str | None) -> StateFacts:
     """The facts of `exchange recovery replay` at an event, at a time, or else at the archive's
     end."""
     from replicated_exchange.exchange.folders.journals import describe
