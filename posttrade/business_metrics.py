@@ -23,17 +23,15 @@ from replicated_exchange.oms.events import (
     Event,
     EventKind,
     OrderExecuted,
+    OrderExecutedAway,
     OrderRejected,
     RejectReason,
 )
 from replicated_exchange.posttrade.consumer import EventSource
+from replicated_exchange.posttrade.event_fields import read_known
 
 _EXECUTED, _REJECTED = int(EventKind.ORDER_EXECUTED), int(EventKind.ORDER_REJECTED)
-_CUM_QTY, _LAST_QTY, _LAST_PRICE = map(
-    OrderExecuted._fields.index, ("cum_qty", "last_qty", "last_price")
-)
 _AWAY: Final = int(EventKind.ORDER_EXECUTED_AWAY)
-_REASON: Final = OrderRejected._fields.index("reason")
 _CORE_KINDS: Final = 256
 _PRICE_UNITS: Final = 10_000
 _OF_KINDS: Final = {
@@ -88,14 +86,15 @@ class BusinessCounter:
                 kind = event[0]
                 kinds[kind] += 1
                 if kind == _EXECUTED:
-                    shares = event[_LAST_QTY]
-                    self._first_executions += event[_CUM_QTY] == shares
-                    self._executed_shares += shares
-                    self._executed_value += shares * event[_LAST_PRICE]
+                    fill = read_known(OrderExecuted, event)
+                    self._first_executions += fill.cum_qty == fill.last_qty
+                    self._executed_shares += fill.last_qty
+                    self._executed_value += fill.last_qty * fill.last_price
                 elif kind == _AWAY:
-                    self._first_executions += event[_CUM_QTY] == event[_LAST_QTY]
+                    away = read_known(OrderExecutedAway, event)
+                    self._first_executions += away.cum_qty == away.last_qty
                 elif kind == _REJECTED:
-                    self._rejections[event[_REASON]] += 1
+                    self._rejections[read_known(OrderRejected, event).reason] += 1
 
     def collect(self) -> Iterator[Metric]:
         """For prometheus_client. A trade has two executions, one for each side."""

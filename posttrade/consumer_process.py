@@ -158,7 +158,7 @@ class ConsumerProcess:
         link.send(_Greeting(os.getpid(), cores, level, data_folders, self._make))
         return link
 
-    def _answer(self, link: _Link) -> tuple[_Outcome, dict[str, Any]]:
+    def _answer(self, link: _Link) -> tuple[_Outcome, dict[str, object]]:
         """Serve the helper until its method has returned."""
         while True:
             match link.receive():
@@ -179,7 +179,7 @@ class ConsumerProcess:
             helper.wait()
 
 
-def _shared_of(consumer: Consumer) -> dict[str, Any]:
+def _shared_of(consumer: Consumer) -> dict[str, object]:
     return {name: getattr(consumer, name) for name in ("reached_ns", *consumer.shared)}
 
 

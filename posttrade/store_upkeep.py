@@ -18,6 +18,7 @@ from replicated_exchange.oms.queries import catalog
 from replicated_exchange.oms.settlement_dates import plus_days
 from replicated_exchange.posttrade import retention
 from replicated_exchange.posttrade.consumer import Unavailable
+from replicated_exchange.posttrade.event_fields import read_known
 from replicated_exchange.posttrade.follower import ConsumerRunner
 from replicated_exchange.posttrade.missed_events import Missed
 from replicated_exchange.posttrade.reports.selection import Store
@@ -32,7 +33,6 @@ _FIRST_REMOVAL_S: Final = 30.0
 _REMOVAL_EVERY_S: Final = 600.0
 _END: Final = object()
 _ORDERS_PER_PAGE: Final = 2_000
-_OWNER, _ORDER_ID = map(OrderListed._fields.index, ("owner", "order_id"))
 _Result = TypeVar("_Result")
 
 logger = system.logger(__name__)
@@ -187,9 +187,9 @@ class Caretaker:
                 self._nodes.ask, *of_all, *after, _ORDERS_PER_PAGE
             )
             await self._until_stored(cursor.number)
-            if orders := page["orders"]:
+            if orders := [read_known(OrderListed, each) for each in page["orders"]]:
                 await self._change(mending.note_open, gap, orders)
-                after = orders[-1][_OWNER], orders[-1][_ORDER_ID]
+                after = orders[-1].owner, orders[-1].order_id
             has_more = page["has_more"]
         await self._until_stored((await self._nodes.extent()).end.number)
         await self._change(mending.end_others, gap)

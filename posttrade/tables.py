@@ -105,7 +105,7 @@ def write_json(
     columns: Sequence[Column],
     rows: Rows,
     key: str = "rows",
-    facts: Callable[[], Mapping[str, Any]] = dict,
+    facts: Callable[[], Mapping[str, object]] = dict,
 ) -> int:
     """Write one object with the rows under `key`, and return their number. `facts` gives its other
     members, and is called after the last row.

@@ -8,7 +8,15 @@ from datetime import date, timedelta
 from replicated_exchange.cluster.gaps import Gaps
 from replicated_exchange.exchange.service.replicated import ExchangeService
 from replicated_exchange.matching.types import BUY, SELL
-from replicated_exchange.oms.events import Event, EventKind
+from replicated_exchange.oms import wire
+from replicated_exchange.oms.events import (
+    AccountsDefined,
+    BalancesStated,
+    Event,
+    EventKind,
+    InstrumentAdded,
+    MarketMakerSet,
+)
 from replicated_exchange.oms.operators.surveillance import PARAMETER
 from replicated_exchange.oms.state.exchange_state import ExchangeState
 from replicated_exchange.oms.trading.reports import book_added, instrument_added
@@ -88,16 +96,27 @@ def _monitor_before(archive: Archive, part: Manifest, warn: Callable[[str], None
 
 
 def _events_of(state: ExchangeState) -> Sequence[Event]:
-    """Events that describe a state."""
-    firms = tuple((name, account.firm) for name, account in state.accounts.items())
-    events: list[Event] = [(int(EventKind.ACCOUNTS_DEFINED), "", firms)]
+    """Events that describe a state. The fields that surveillance does not read are 0."""
+    firms = tuple((name, account.firm, 0, 0, 0) for name, account in state.accounts.items())
+    events: list[Event] = [AccountsDefined(EventKind.ACCOUNTS_DEFINED, "", firms)]
     for name, member in state.clearing.members.items():
-        events.append((int(EventKind.MARKET_MAKER_SET), "", name, member.is_market_maker))
+        events.append(MarketMakerSet(EventKind.MARKET_MAKER_SET, "", name, member.is_market_maker))
     for listing in state.listings.values():
-        events.append((*instrument_added(listing)[:6], listing.last_price))
+        added = wire.read(InstrumentAdded, instrument_added(listing))
+        events.append(added._replace(reference_price=listing.last_price))
         for side in BUY, SELL:
             events += [book_added(each, listing.stock_locate) for each in listing.book.orders(side)]
     for name, account in state.ledger.accounts.items() if state.ledger else ():
-        rows = tuple((symbol, each.quantity) for symbol, each in account.positions.items())
-        events.append((int(EventKind.BALANCES_STATED), "", 0, 0, name, 0, 0, rows))
+        held = tuple((symbol, each.quantity, 0, 0) for symbol, each in account.positions.items())
+        stated = BalancesStated(
+            EventKind.BALANCES_STATED,
+            owner="",
+            occasion=0,
+            date=0,
+            account=name,
+            cash=0,
+            remaining=0,
+            positions=held,
+        )
+        events.append(wire.trimmed(stated))
     return events

@@ -7,12 +7,14 @@ from collections.abc import Iterable, Sequence
 from typing import Final, NamedTuple
 
 from replicated_exchange.cluster.replication.replica import Action
-from replicated_exchange.oms.commands import CommandKind
+from replicated_exchange.oms import wire
+from replicated_exchange.oms.commands import CommandKind, LendShares
 from replicated_exchange.oms.events import (
     Event,
     EventKind,
     LoanRefused,
     OperatorActed,
+    SharesLent,
     TaskProgressed,
 )
 from replicated_exchange.oms.events.tasks import TaskStage
@@ -46,16 +48,19 @@ class Actions:
         events = [event for _, event in numbered]
         for event_seq, event in numbered:
             if event[0] == EventKind.LOAN_REFUSED:
-                self._refuse(event_seq, LoanRefused(*event))
+                self._refuse(event_seq, wire.read(LoanRefused, event))
         starts = [at for at, event in enumerate(events) if _starts_command(event)]
         for start, end in zip(starts, [*starts[1:], len(events)], strict=False):
             own = events[start:end]
             if own[0][0] == EventKind.OPERATOR_ACTED:
-                acted, record = OperatorActed(*own[0]), Record().with_result(own)
+                acted = wire.read(OperatorActed, own[0])
+                record = Record().with_result(own)
                 if record.task:
                     self._waiting[record.task] = len(self.found)
-                for lent in (each for each in own if each[0] == EventKind.SHARES_LENT):
-                    self._loans[time_ns, *lent[2:]] = len(self.found)
+                for event in own:
+                    if event[0] == EventKind.SHARES_LENT:
+                        lent = wire.read(SharesLent, event)
+                        self._loans[_loan_key(time_ns, lent)] = len(self.found)
                 fields = acted.operator, acted.reason, acted.command, acted.certificate
                 action = Action(time_ns, *fields, tuple(record))
                 self.found.append(Numbered(numbered[start][0], action))
@@ -66,9 +71,17 @@ class Actions:
 
     def _refuse(self, event_seq: int, refused: LoanRefused) -> None:
         """The refusal of a loan from before these events gets a row of its own."""
-        place = self._loans.pop(refused[2:7], len(self.found))
+        place = self._loans.pop(_loan_key(refused.lent_ns, refused), len(self.found))
         if place == len(self.found):
-            command = CommandKind.LEND_SHARES, *refused[3:7], ""
+            loan = LendShares(
+                CommandKind.LEND_SHARES,
+                refused.lender,
+                refused.borrower,
+                refused.symbol,
+                refused.quantity,
+                reference="",
+            )
+            command = tuple(loan)  # as in the actions that the events have
             self.found.append(
                 Numbered(event_seq, Action(refused.lent_ns, "the ledger", "", command))
             )
@@ -77,9 +90,13 @@ class Actions:
         self.found[place] = Numbered(number, action._replace(record=record))
 
 
+def _loan_key(time_ns: int, loan: SharesLent | LoanRefused) -> tuple[object, ...]:
+    return time_ns, loan.lender, loan.borrower, loan.symbol, loan.quantity
+
+
 def _starts_command(event: Event) -> bool:
     if event[0] == EventKind.TASK_PROGRESSED:
-        return TaskProgressed(*event).stage == TaskStage.STARTS
+        return wire.read(TaskProgressed, event).stage == TaskStage.STARTS
     return bool(event[0] == EventKind.OPERATOR_ACTED)
 
 

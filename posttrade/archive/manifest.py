@@ -13,8 +13,9 @@ import dataclasses
 import hashlib
 import json
 import re
+from collections.abc import Mapping
 from dataclasses import dataclass, field
-from typing import Any, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from replicated_exchange.cluster.gaps import Gap, Gaps
 from replicated_exchange.posttrade.consumer import Unavailable
@@ -130,7 +131,7 @@ class Manifest:
         return "".join(f"{digest}  {key}\n" for digest, key in pairs).encode()
 
 
-def _encode(facts: dict[str, Any]) -> bytes:
+def _encode(facts: Mapping[str, object]) -> bytes:
     digest = hashlib.sha256(json.dumps(facts).encode()).hexdigest()
     return json.dumps({"part": facts, "sha256": digest}, indent=1).encode() + b"\n"
 

@@ -12,8 +12,10 @@ from msgspec.structs import replace
 from replicated_exchange.cluster.codec import pack, unpack
 from replicated_exchange.cluster.gaps import Gap
 from replicated_exchange.cluster.reader import Position, ReadBatch
-from replicated_exchange.oms.events import EventKind
+from replicated_exchange.oms import wire
+from replicated_exchange.oms.events import EventKind, ExchangeRestored
 from replicated_exchange.posttrade.bus.records import FirstSide
+from replicated_exchange.posttrade.event_fields import read_known
 
 SPANS_KEPT: Final = 24
 _VERSION: Final = 1
@@ -39,7 +41,7 @@ class Restore(msgspec.Struct, frozen=True, array_like=True):
         return Gap(self.fields[1], self.event_seq)
 
     def batch(self) -> ReadBatch:
-        event = int(EventKind.EXCHANGE_RESTORED), "", *self.fields
+        event = wire.trimmed(ExchangeRestored(EventKind.EXCHANGE_RESTORED, "", *self.fields))
         cursor = Position(number=self.event_seq)
         return ReadBatch(0, self.time_ns, [(self.event_seq, event)], cursor, 0)
 
@@ -80,10 +82,15 @@ class Bookmark(msgspec.Struct, frozen=True):
         for _, time_ns, events, (_, epoch, number), _ in batches:
             is_restored = bool(events) and events[0][1][0] == EventKind.EXCHANGE_RESTORED
             if is_restored:
-                event_seq, (_, _, is_rescue, kept, order_id, match_number, *_) = events[0]
-                restores += (
-                    Restore(event_seq, time_ns, (is_rescue, kept, order_id, match_number)),
+                event_seq, event = events[0]
+                restored = read_known(ExchangeRestored, event)
+                fields = (
+                    restored.is_rescue,
+                    restored.last_event_seq,
+                    restored.last_order_id,
+                    restored.last_match_number,
                 )
+                restores += (Restore(event_seq, time_ns, fields),)
             if spans and spans[-1].epoch == epoch and not is_restored:
                 spans[-1] = Span(epoch, spans[-1].first, number)
             else:

@@ -29,6 +29,7 @@ from replicated_exchange.posttrade.bus.formats import (
     link_record,
     rejection_prices,
 )
+from replicated_exchange.posttrade.event_fields import Copier, getter, optional_getter, read_known
 
 Value: TypeAlias = dict[str, Any]
 
@@ -41,8 +42,9 @@ _UNFIT: Final = (ValueError, TypeError, LookupError, AttributeError, OverflowErr
 _EXECUTED: Final = int(EventKind.ORDER_EXECUTED)
 _INSTRUMENT_ADDED: Final = int(EventKind.INSTRUMENT_ADDED)
 _RESTORED: Final = int(EventKind.EXCHANGE_RESTORED)
-_LOCATE: Final = events.BookAdded._fields.index("stock_locate")
-_LIQUIDITY: Final = events.OrderExecuted._fields.index("liquidity")
+_liquidity_of: Final[Callable[[Event], int]] = getter(events.OrderExecuted, "liquidity")
+_locate_of: Final[Callable[[Event], int]] = getter(events.BookAdded, "stock_locate")
+"""All events of the book start with the same field."""
 _encode: Final = msgspec.json.Encoder().encode
 
 
@@ -63,31 +65,14 @@ class FirstSide(NamedTuple):
     event: Event
 
 
-class _Layout:
-    """Reads fields from one class of events. It ignores fields that newer nodes append."""
-
-    def __init__(self, event_class: Any, fields: Fields, **renamed: str) -> None:
-        names: tuple[str, ...] = event_class._fields
-        if "session" not in names:
-            renamed["session"] = "owner"
-        self._defaults = tuple(map(event_class._field_defaults.get, names))
-        self._shortest = len(names) - len(event_class._field_defaults)
-        self._places = [
-            (name, names.index(source))
-            for name in fields
-            if (source := renamed.get(name, name)) in names
-        ]
-        self._converted = [(name, form.convert) for name, form in fields.items() if form.convert]
-
-    def fill(self, value: Value, event: Event) -> Value:
-        if len(event) < self._shortest:
-            raise ValueError(f"the event has only {len(event)} fields")
-        whole = event + self._defaults[len(event) :]
-        for name, index in self._places:
-            value[name] = whole[index]
-        for name, convert in self._converted:
-            value[name] = convert(value[name])
-        return value
+def _copier(event_class: Any, fields: Fields, **renamed: str) -> Copier:
+    """It copies those of the `fields` that the class has. `renamed` has their names there."""
+    names: tuple[str, ...] = event_class._fields
+    if "session" not in names:
+        renamed["session"] = "owner"
+    sources = {key: name for key in fields if (name := renamed.get(key, key)) in names}
+    converters = {key: form.convert for key, form in fields.items() if form.convert}
+    return Copier(event_class, sources, converters)
 
 
 _Step: TypeAlias = Callable[[Value, Event], str | None]
@@ -99,9 +84,9 @@ KINDS: Final = frozenset(
 )
 """The events that have records."""
 _AS_TRADE: Final = {"quantity": "last_qty", "price": "last_price"}
-_TRADE: Final = _Layout(events.OrderExecuted, RECORDS[Topic.TRADES]["Trade"], **_AS_TRADE)
-_SIDE: Final = _Layout(events.OrderExecuted, TRADE_SIDE)
-_PRINT: Final = _Layout(events.OrderExecuted, RECORDS[Topic.TICKS]["TradePrinted"], **_AS_TRADE)
+_TRADE: Final = _copier(events.OrderExecuted, RECORDS[Topic.TRADES]["Trade"], **_AS_TRADE)
+_SIDE: Final = _copier(events.OrderExecuted, TRADE_SIDE)
+_PRINT: Final = _copier(events.OrderExecuted, RECORDS[Topic.TICKS]["TradePrinted"], **_AS_TRADE)
 
 
 class Recorder:
@@ -177,17 +162,19 @@ class Recorder:
 
     def _step(self, topic: Topic, name: str) -> _Step:
         fields, row = RECORDS[topic][name], _ROWS[name]
-        fill, names = _Layout(row.tuple_class, fields).fill, row.tuple_class._fields
-        memo_at = names.index("memo") if name in ATTRIBUTED else 0
-        link_at = names.index("link") if "link" in names else 0
+        event_class = row.tuple_class
+        names = event_class._fields
+        fill = _copier(event_class, fields).fill
+        memo_of = optional_getter(event_class, "memo") if name in ATTRIBUTED else None
+        link_of = optional_getter(event_class, "link") if "link" in names else None
         is_rejection = "found" in fields
 
         def by_account(value: Value, event: Event) -> str:
             fill(value, event)
-            if 0 < memo_at < len(event) and event[memo_at]:
-                value |= _attribution(event[memo_at])
-            if 0 < link_at < len(event) and event[link_at]:
-                value["link"] = link_record(event[link_at])
+            if memo_of and (memo := memo_of(event)):
+                value |= _attribution(memo)
+            if link_of and (link := link_of(event)):
+                value["link"] = link_record(link)
             if is_rejection:
                 self._complete_rejection(value)
             return value["account"] or value["session"] or "?"
@@ -195,11 +182,11 @@ class Recorder:
         def by_symbol(value: Value, event: Event) -> str:
             symbol: str = fill(value, event)["symbol"]
             if row.kind == _INSTRUMENT_ADDED:
-                self._symbols[events.InstrumentAdded(*event[:7]).stock_locate] = symbol
+                self._symbols[read_known(events.InstrumentAdded, event).stock_locate] = symbol
             return symbol
 
         def by_locate(value: Value, event: Event) -> str:
-            symbol = value["symbol"] = self._symbol(event[_LOCATE])
+            symbol = value["symbol"] = self._symbol(_locate_of(event))
             fill(value, event)
             return symbol
 
@@ -266,10 +253,11 @@ class Recorder:
 def _print(value: Value, event: Event) -> str | None:
     """As the feed does, print the resting side of a trade, and the number of its order only if the
     shares were displayed. AuctionExecuted prints a whole auction."""
-    if event[_LIQUIDITY] not in ADDING:
+    liquidity = _liquidity_of(event)
+    if liquidity not in ADDING:
         return None
     symbol: str = _PRINT.fill(value, event)["symbol"]
-    if event[_LIQUIDITY] != Liquidity.ADDED:
+    if liquidity != Liquidity.ADDED:
         value["order_reference_number"] = 0
     return symbol
 

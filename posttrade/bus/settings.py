@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from replicated_exchange.cluster.server.tls import is_open_to_others
 from replicated_exchange.posttrade.consumer import Unavailable
@@ -25,11 +25,11 @@ class BusSettings(NamedTuple):
     user: str = ""
     password_file: Path | None = None
 
-    def client_options(self) -> dict[str, Any]:
+    def client_options(self) -> dict[str, str | int | bool]:
         """The options of librdkafka that all clients share. The files are read at each call, so a
         new password needs no restart. Raises Unavailable."""
         transport = "SSL" if self.tls else "PLAINTEXT"
-        options: dict[str, Any] = {
+        options: dict[str, str | int | bool] = {
             "bootstrap.servers": ",".join(self.brokers),
             "client.id": f"{self.topic_prefix}.bridge",
             "security.protocol": f"SASL_{transport}" if self.sasl else transport,

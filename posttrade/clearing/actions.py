@@ -37,7 +37,9 @@ def shares_after(terms: ActionTerms, quantity: int) -> tuple[int, int]:
 
 
 def take_action(state: State, event_seq: int, event: CorporateActionApplied) -> None:
-    terms = ActionTerms(*event[2:8])
+    terms = ActionTerms(
+        event.symbol, event.action, event.into, event.new_shares, event.old_shares, event.cash
+    )
     symbol, into, ledger = terms.symbol, terms.into, state.ledger
     state.actions.put(Action(event_seq, state.day, state.last_match, *terms))
     _change_prices(state, terms, event.price_before, event.price_after)

@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import asdict
 from typing import Final
 
+from replicated_exchange.oms import events as e
 from replicated_exchange.oms.accounts.margin_calls import CallReason
-from replicated_exchange.oms.events import Event, EventKind, Occasion, OrderExecuted
+from replicated_exchange.oms.events import Event, EventKind, Occasion
+from replicated_exchange.oms.events.marks import ClosingPricesStated
 from replicated_exchange.oms.events.table import decode
+from replicated_exchange.oms.wire import EventRecord
 from replicated_exchange.posttrade.clearing import (
     actions,
     allocations,
@@ -40,35 +43,55 @@ from replicated_exchange.posttrade.clearing.state import (
     Stage,
     State,
 )
+from replicated_exchange.posttrade.event_fields import kind_of, read_known
 
-_SIDES: Final = (int(EventKind.ORDER_EXECUTED), int(EventKind.EXECUTION_BUSTED))
-_MATCH_NUMBER: Final = OrderExecuted._fields.index("match_number")
+_EXECUTED: Final = int(EventKind.ORDER_EXECUTED)
+_BUSTED: Final = int(EventKind.EXECUTION_BUSTED)
 _CALLS: Final = (int(EventKind.ACCOUNT_CALLED), int(EventKind.CALL_ENDED))
-_INPUTS: Final[dict[int, Callable[..., inputs.Input]]] = {
-    EventKind.SETTLEMENT_CYCLE_SET: inputs.SetCycle,
-    EventKind.SETTLEMENT_HOLIDAYS_SET: inputs.SetHolidays,
-    EventKind.SETTLEMENT_WEEKEND_SET: inputs.SetWeekend,
-    EventKind.PENALTY_RATE_SET: inputs.SetPenaltyRate,
-    EventKind.SETTLEMENT_CREDIT_SET: inputs.SetCredit,
-    EventKind.MARKET_MAKER_SET: inputs.SetMarketMaker,
-    EventKind.DIVIDEND_ANNOUNCED: inputs.AnnounceDividend,
-    EventKind.SHARES_LENT: inputs.Lend,
-    EventKind.SHARES_BOUGHT_IN: inputs.BuyIn,
-    EventKind.SHARES_SOLD_OUT: inputs.SellOut,
-    EventKind.PENALTY_COLLECTED: inputs.CollectPenalty,
-}
-"""Each of these events has the fields of its input."""
-KINDS: Final = frozenset(map(int, _INPUTS)) | frozenset(
-    int(EventKind[name])
-    for name in (
-        *("ORDER_EXECUTED", "EXECUTION_BUSTED", "ACCOUNT_BOOKED", "CORPORATE_ACTION_APPLIED"),
-        *("BALANCES_STATED", "STATEMENT_ENDED", "ACCOUNTS_DEFINED", "DIVIDEND_CORRECTED"),
-        *("CLOSING_PRICES_STATED", "SETTLEMENT_ORDERED"),
-        *("INSTRUMENT_ADDED", "INSTRUMENT_DAY_ENDED", "SHARES_ALLOCATED", "ORDER_EXECUTED_AWAY"),
-        *("ACCOUNT_CALLED", "CALL_ENDED"),
+KINDS: Final = frozenset(
+    map(
+        kind_of,
+        (
+            *(e.OrderExecuted, e.OrderExecutedAway, e.ExecutionBusted, e.SharesAllocated),
+            *(e.AccountsDefined, e.AccountBooked, e.BalancesStated, e.StatementEnded),
+            *(e.AccountCalled, e.CallEnded, e.CorporateActionApplied, e.DividendCorrected),
+            *(e.InstrumentAdded, e.InstrumentDayEnded, ClosingPricesStated, e.SettlementOrdered),
+            *(e.SettlementCycleSet, e.SettlementHolidaysSet, e.SettlementWeekendSet),
+            *(e.PenaltyRateSet, e.SettlementCreditSet, e.MarketMakerSet, e.DividendAnnounced),
+            *(e.SharesLent, e.SharesBoughtIn, e.SharesSoldOut, e.PenaltyCollected),
+        ),
     )
 )
 """The kinds of the events that clearing needs, of all sessions."""
+
+
+def _input_of(event: EventRecord) -> inputs.Input | None:
+    """The input of an operator that an event states. The ledger stores its class's name."""
+    given: inputs.Input | None = None
+    match event:
+        case e.SettlementCycleSet():
+            given = inputs.SetCycle(event.symbol, event.first_date, event.days)
+        case e.SettlementHolidaysSet():
+            given = inputs.SetHolidays(event.added, event.removed)
+        case e.SettlementWeekendSet():
+            given = inputs.SetWeekend(event.days)
+        case e.PenaltyRateSet():
+            given = inputs.SetPenaltyRate(event.symbol, event.ppm)
+        case e.SettlementCreditSet():
+            given = inputs.SetCredit(event.account, event.amount)
+        case e.MarketMakerSet():
+            given = inputs.SetMarketMaker(event.account, event.is_market_maker)
+        case e.DividendAnnounced():
+            given = inputs.AnnounceDividend(event.symbol, event.record_date, event.payment_date)
+        case e.SharesLent():
+            given = inputs.Lend(event.lender, event.borrower, event.symbol, event.quantity)
+        case e.SharesBoughtIn():
+            given = inputs.BuyIn(event.account, event.symbol, event.quantity, event.price)
+        case e.SharesSoldOut():
+            given = inputs.SellOut(event.account, event.symbol, event.quantity, event.price)
+        case e.PenaltyCollected():
+            given = inputs.CollectPenalty(event.account, event.amount)
+    return given
 
 
 def _is_in_force(state: State, given: inputs.Input) -> bool:
@@ -128,72 +151,95 @@ class ClearingHouse:
 
     def take(self, event_seq: int, event: Event, time_ns: int = 0) -> None:
         """Book an event of the exchange. Raises ValueError if events are missing."""
-        kind, state = event[0], self.state
-        if kind not in KINDS or (kind in _CALLS and (event[1] or not state.keeps_claims)):
+        kind = event[0]
+        if kind not in KINDS:
+            return
+        # Each session of the account gets a copy of a call, and only the original counts.
+        if kind in _CALLS and (not self.state.keeps_claims or decode(event).owner):
             return
         if not self._begin(event_seq, time_ns):
             return
-        if kind in _SIDES and event[_MATCH_NUMBER]:
-            if state.is_started:
-                trades.take_side(state, event)
-            elif kind == EventKind.ORDER_EXECUTED:
-                trades.note_earlier_trade(state, event[_MATCH_NUMBER])
+        if kind == _EXECUTED:
+            self._take_execution(read_known(e.OrderExecuted, event))
+        elif kind == _BUSTED:
+            self._take_bust(read_known(e.ExecutionBusted, event))
+        else:
+            self._take_other(event_seq, decode(event))
+
+    def _take_execution(self, event: e.OrderExecuted) -> None:
+        if not event.match_number:
             return
-        named = decode(event)
-        if kind in _INPUTS:
-            self._apply(_INPUTS[kind](*named[2:]))
+        if self.state.is_started:
+            trades.take_side(self.state, event)
+        else:
+            trades.note_earlier_trade(self.state, event.match_number)
+
+    def _take_bust(self, event: e.ExecutionBusted) -> None:
+        if not self.state.is_started:  # the opening balances will include it
             return
-        match kind:
-            case EventKind.SETTLEMENT_ORDERED:
-                if named.is_guaranteed:
-                    state.version = VERSION
-                self._apply(inputs.Settle(named.date))
-            case EventKind.ACCOUNT_BOOKED:
-                state.is_started |= named.number == 1
+        if event.match_number:
+            trades.take_side(self.state, event)
+        else:
+            venues.take_bust(self.state, event)
+
+    def _take_other(self, event_seq: int, event: EventRecord) -> None:
+        state = self.state
+        match event:
+            case e.AccountBooked():
+                # The first booking of the exchange proves that no earlier one is missing.
+                state.is_started |= event.number == 1
                 if state.is_started:
-                    bookings.take_booking(state, named)
-            case EventKind.ACCOUNT_CALLED if named.reason == CallReason.MARGIN:
-                state.called.put(Called(named.account))
-            case EventKind.ACCOUNT_CALLED | EventKind.CALL_ENDED:
-                state.called.drop(named.account)
-                debts.collect_from(state, named.account)
-            case EventKind.BALANCES_STATED:
+                    bookings.take_booking(state, event)
+            case e.BalancesStated():
                 state.is_started = True
-                bookings.take_balances(state, event_seq, named)
-            case EventKind.CORPORATE_ACTION_APPLIED:
-                actions.take_action(state, event_seq, named)
-            case EventKind.DIVIDEND_CORRECTED:
-                dividends.correct(state, named)
-            case EventKind.STATEMENT_ENDED:
-                counts = named.accounts, len(state.differences)
-                state.records["comparisons"].append(Comparison(event_seq, named.date, *counts))
-                if named.names_calls:
-                    state.version = max(state.version, WITHOUT_GUARANTEE)
-                for account in named.called:
-                    state.called.put(Called(account))
-                if named.occasion == Occasion.CLOSING:
-                    trades.end_day(state, named.date, named.day)
-            case EventKind.ORDER_EXECUTED_AWAY if state.is_started:
-                venues.take_fill(state, named)
-            case EventKind.ORDER_EXECUTED_AWAY:
-                trades.note_earlier_trade(state, named.fill_number)
-            case EventKind.EXECUTION_BUSTED if state.is_started:
-                venues.take_bust(state, named)
-            case EventKind.SHARES_ALLOCATED if state.is_started:
-                allocations.allocate(state, named)
-            case EventKind.ACCOUNTS_DEFINED:
-                for account, firm, account_type, *_ in named.accounts:
+                bookings.take_balances(state, event_seq, event)
+            case e.OrderExecutedAway() if state.is_started:
+                venues.take_fill(state, event)
+            case e.OrderExecutedAway():
+                trades.note_earlier_trade(state, event.fill_number)
+            case e.SharesAllocated() if state.is_started:
+                allocations.allocate(state, event)
+            case e.AccountCalled() if event.reason == CallReason.MARGIN:
+                state.called.put(Called(event.account))
+            case e.AccountCalled() | e.CallEnded():
+                state.called.drop(event.account)
+                debts.collect_from(state, event.account)
+            case e.CorporateActionApplied():
+                actions.take_action(state, event_seq, event)
+            case e.DividendCorrected():
+                dividends.correct(state, event)
+            case e.StatementEnded():
+                self._end_statement(event_seq, event)
+            case e.AccountsDefined():
+                for account, firm, account_type, *_ in event.accounts:
                     member = state.member(account)
                     state.members.put(member._replace(firm=firm, account_type=account_type))
-            case EventKind.INSTRUMENT_ADDED if not state.price(named.symbol):
-                state.prices.put(Price(named.symbol, named.reference_price))
-            case EventKind.INSTRUMENT_DAY_ENDED if named.trade_count or not state.price(
-                named.symbol
-            ):
-                state.prices.put(Price(named.symbol, named.last_price))
-            case EventKind.CLOSING_PRICES_STATED:  # from rules 6 on it follows, before any run
-                for symbol, price, *_ in named.prices:
+            case e.InstrumentAdded():
+                if not state.price(event.symbol):
+                    state.prices.put(Price(event.symbol, event.reference_price))
+            case e.InstrumentDayEnded():
+                if event.trade_count or not state.price(event.symbol):
+                    state.prices.put(Price(event.symbol, event.last_price))
+            case ClosingPricesStated():  # from rules 6 on it follows, before any run
+                for symbol, price, *_ in event.prices:
                     state.prices.put(Price(symbol, price))
+            case e.SettlementOrdered():
+                if event.is_guaranteed:
+                    state.version = VERSION
+                self._apply(inputs.Settle(event.date))
+            case _ if (given := _input_of(event)) is not None:
+                self._apply(given)
+
+    def _end_statement(self, event_seq: int, event: e.StatementEnded) -> None:
+        state = self.state
+        comparison = Comparison(event_seq, event.date, event.accounts, len(state.differences))
+        state.records["comparisons"].append(comparison)
+        if event.names_calls:
+            state.version = max(state.version, WITHOUT_GUARANTEE)
+        for account in event.called:
+            state.called.put(Called(account))
+        if event.occasion == Occasion.CLOSING:
+            trades.end_day(state, event.date, event.day)
 
     def skip(self, event_seq: int, facts: Mapping[str, int]) -> None:
         """Continue behind this event without those before it. All open items stay. The next

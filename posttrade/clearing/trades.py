@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from sys import intern
 from typing import Any, Final, TypeVar
 
@@ -14,14 +14,19 @@ from replicated_exchange.oms.settlement_dates import BUST_DAYS
 from replicated_exchange.posttrade.clearing.actions import shares_after
 from replicated_exchange.posttrade.clearing.ledger import CASH, Code, Kind
 from replicated_exchange.posttrade.clearing.state import CORRECTIONS, Batch, Day, Side, State
+from replicated_exchange.posttrade.event_fields import getter, optional_getter
 
 _EXECUTED: Final = int(EventKind.ORDER_EXECUTED)
 _BUY: Final = int(BUY)
-_ACCOUNT, _SYMBOL, _SIDE, _QUANTITY, _PRICE, _MATCH_NUMBER, _FEE = map(
-    OrderExecuted._fields.index,
-    ("account", "symbol", "side", "last_qty", "last_price", "match_number", "fee"),
+_side_of: Final[Callable[[Event], int]] = getter(OrderExecuted, "side")
+_terms_of: Final[Callable[[Event], tuple[int, int, int, str]]] = getter(
+    OrderExecuted, "side", "match_number", "last_qty", "account"
 )
-_FEE_OF_BUST: Final = ExecutionBusted._fields.index("fee")
+_market_of: Final[Callable[[Event], tuple[str, int]]] = getter(
+    OrderExecuted, "symbol", "last_price"
+)
+_fee_of: Final[Callable[[Event], int]] = optional_getter(OrderExecuted, "fee")
+"""Python books every trade of the exchange, so `_take_pairs` makes no records of its events."""
 _new: Final = tuple.__new__
 """Makes a named tuple in a third of the time that its class takes."""
 _Entry = TypeVar("_Entry", bound=tuple[Any, int, Sequence[tuple[int, Event]], Any, Any])
@@ -49,19 +54,21 @@ def _take_pairs(
         event_seq, second = next(sides, (0, (0,)))
         if first[0] != _EXECUTED or second[0] != _EXECUTED:
             return False
-        buy, sale = (first, second) if first[_SIDE] == _BUY else (second, first)
-        match, quantity = buy[_MATCH_NUMBER], buy[_QUANTITY]
-        if not (0 < match == sale[_MATCH_NUMBER] and 0 < quantity == sale[_QUANTITY]):
+        buy, sale = (first, second) if _side_of(first) == _BUY else (second, first)
+        side, match, quantity, buyer = _terms_of(buy)
+        other_side, other_match, other_quantity, seller = _terms_of(sale)
+        if not (0 < match == other_match and 0 < quantity == other_quantity):
             return False
-        if buy[_SIDE] != _BUY or sale[_SIDE] == _BUY:
+        if side != _BUY or other_side == _BUY:
             return False
-        symbols.append(symbol := intern(buy[_SYMBOL]))
-        buyer, seller = intern(buy[_ACCOUNT]), intern(sale[_ACCOUNT])
-        ledger.novate(event_seq, time_ns, day, match, symbol, quantity, buy[_PRICE], buyer, seller)
-        if len(buy) > _FEE:
-            ledger.charge(buyer, buy[_FEE])
-        if len(sale) > _FEE:
-            ledger.charge(seller, sale[_FEE])
+        symbol, price = _market_of(buy)
+        symbols.append(symbol := intern(symbol))
+        buyer, seller = intern(buyer), intern(seller)
+        ledger.novate(event_seq, time_ns, day, match, symbol, quantity, price, buyer, seller)
+        if fee := _fee_of(buy):
+            ledger.charge(buyer, fee)
+        if fee := _fee_of(sale):
+            ledger.charge(seller, fee)
         state.last_match = match
     return True
 
@@ -78,17 +85,15 @@ def _add_to_batch(state: State, symbol: str, count: int) -> None:
     state.batches.put(_new(Batch, (state.day, symbol, 0, batch.trades + count if batch else count)))
 
 
-def take_side(state: State, event: Event) -> None:
-    """Take an OrderExecuted or an ExecutionBusted. Both sides are booked with the second one, so
-    that the central counterparty is always flat. Raises ValueError if a side is missing."""
-    is_trade = event[0] == _EXECUTED
-    fee_at = _FEE if is_trade else _FEE_OF_BUST
-    fee = event[fee_at] if len(event) > fee_at else 0
-    quantity = event[_QUANTITY] if event[_SIDE] == BUY else -event[_QUANTITY]
+def take_side(state: State, event: OrderExecuted | ExecutionBusted) -> None:
+    """Both sides are booked with the second one, so that the central counterparty is always flat.
+    Raises ValueError if a side is missing."""
+    match_number = event.match_number
+    quantity = event.last_qty if event.side == BUY else -event.last_qty
     # Dictionaries find a shared text sooner, and a million balances do not each keep a copy.
-    account, symbol = intern(event[_ACCOUNT]), intern(event[_SYMBOL])
-    match_number, first = event[_MATCH_NUMBER], state.first_side
-    side = _new(Side, (match_number, account, symbol, quantity, event[_PRICE], fee))
+    account, symbol = intern(event.account), intern(event.symbol)
+    side = Side(match_number, account, symbol, quantity, event.last_price, event.fee)
+    first = state.first_side
     # The events behind a gap may start with a second side, which the next balances include.
     is_other = first is not None and first.match_number != match_number
     if first is None or (is_other and not state.member(first.account).is_opened):
@@ -101,7 +106,7 @@ def take_side(state: State, event: Event) -> None:
         )
     state.first_side = None
     state.ledger.link(match_number)
-    if is_trade:
+    if isinstance(event, OrderExecuted):
         novate(state, (first, side), match_number)
         state.last_match = match_number
     else:

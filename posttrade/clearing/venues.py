@@ -14,7 +14,6 @@ from replicated_exchange.oms.accounts.limits import AccountType
 from replicated_exchange.oms.events import (
     AccountBooked,
     BookingReason,
-    Event,
     EventKind,
     ExecutionBusted,
     OrderExecutedAway,
@@ -59,9 +58,22 @@ def take_bust(state: State, busted: ExecutionBusted) -> None:
     sides = _, other = _sides(state, busted, 1)
     mirror(state, sides)
     for symbol, note, amount, shares in busted.adjustments:
-        head = int(EventKind.ACCOUNT_BOOKED), "", 0, other.account, BookingReason.BUST_ADJUSTMENT
-        fields: Event = (*head, -amount, symbol, -shares, 0, 0, 0, busted.fill_number, note)
-        take_booking(state, AccountBooked(*fields))
+        booked = AccountBooked(
+            EventKind.ACCOUNT_BOOKED,
+            owner="",
+            number=0,
+            account=other.account,
+            reason=BookingReason.BUST_ADJUSTMENT,
+            amount=-amount,
+            symbol=symbol,
+            quantity=-shares,
+            cost=0,
+            cash=0,
+            position=0,
+            reference=busted.fill_number,
+            note=note,
+        )
+        take_booking(state, booked)
 
 
 def hand_over(state: State, date: int) -> None:

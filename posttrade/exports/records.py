@@ -184,10 +184,10 @@ _ATTRIBUTES: Final = "LEFT JOIN order_attributes AS a ON a.event_seq = o.event_s
 _EXECUTION: Final = "LEFT JOIN executions AS x ON x.event_seq = e.event_seq"
 
 
-def _after(old: State, event: Row) -> State:
+def _after(old: State, row: Row) -> State:
     """Apply the columns _STATE of an event. `old` is empty for the first that the store has."""
-    kind, time_ns, name, side, order_type, time_in_force, quantity, price, leaves = event[:9]
-    text, changed_qty, detail, liquidity, seq = event[9:]
+    kind, time_ns, name, side, order_type, time_in_force, quantity, price, leaves = row[:9]
+    text, changed_qty, detail, liquidity, seq = row[9:]
     limit, shown, *priority, awaits_trigger, busted, waits = old[8:]
     is_first = not old.side
     if is_first or kind == Kind.ORDER_REPLACED:
@@ -379,10 +379,11 @@ class Reader:
             f"AND {since[0]} WHERE e.order_id = ? AND {since[1]} AND e.event_seq < ? "
             "ORDER BY e.event_seq"
         )
-        for event in self._store.rows(sql, (order_id, before_seq)):
-            state = _after(state, event[:-3])
-            if event[-2]:
-                origin = origin.after(Request(event[-3], event[1], *event[-2:]))
+        for row in self._store.rows(sql, (order_id, before_seq)):
+            _, time_ns, *_, day, of_request, attributes = row
+            state = _after(state, row[:-3])
+            if of_request:
+                origin = origin.after(Request(day, time_ns, of_request, attributes))
         return origin, state
 
     def open_orders(self, time_ns: int, symbol: str = "") -> Iterator[tuple[str, int, State]]:

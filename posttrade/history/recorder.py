@@ -19,15 +19,23 @@ from collections import defaultdict
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import astuple, dataclass, field
 from datetime import datetime, tzinfo
-from typing import Any, Final, NamedTuple, Protocol
+from typing import Any, Final, NamedTuple, NotRequired, Protocol, TypedDict
 
 from replicated_exchange import native
 from replicated_exchange.cluster.interface import AppliedBatch
 from replicated_exchange.cluster.reader import ReadBatch
 from replicated_exchange.native.events import NumberedEvents, of_kinds
+from replicated_exchange.oms import wire
 from replicated_exchange.oms.calendar import Calendar
-from replicated_exchange.oms.events import Event, EventKind, SystemEventCode
-from replicated_exchange.oms.events.table import Category, decode, kinds_of
+from replicated_exchange.oms.events import (
+    Event,
+    EventKind,
+    OrderExecuted,
+    SystemEventCode,
+    TradeBusted,
+)
+from replicated_exchange.oms.events.market import SystemEvent as SystemEventOfLog
+from replicated_exchange.oms.events.table import Category, kinds_of
 from replicated_exchange.oms.settlement_dates import as_number, date_text
 from replicated_exchange.posttrade.dates import ZoneChanges, with_changes
 from replicated_exchange.posttrade.history.rows import Bust, Day
@@ -52,6 +60,19 @@ _FIELDS_AT: Final = 11
 _add, _executed, _executed_with_price, _cancel, _delete, _replace, _trade, _cross = map(
     itch50.body_decoder, "AECXDUPQ"
 )
+
+
+class _Saved(TypedDict):
+    """The JSON at the start of a snapshot. Those of earlier releases have no `zones`."""
+
+    day: tuple[Any, ...] | None
+    date: str
+    time_ns: int
+    zones: NotRequired[ZoneChanges]
+    phase: str
+    feed: Mapping[str, object]
+    breaks: list[str]
+    quoted: list[tuple[int, tuple[int, ...]]]
 
 
 class Feed(Protocol):
@@ -199,7 +220,9 @@ class Recorder:
         day.last_ns, day.timestamp, day.revision = self._time_ns, timestamp, batch.position.number
         if not day.first_match:
             executions = (each for each in events if each[0] == EventKind.ORDER_EXECUTED)
-            day.first_match = next((decode(each).match_number for each in executions), 0)
+            day.first_match = next(
+                (wire.read(OrderExecuted, each).match_number for each in executions), 0
+            )
 
     def take_usual(self, batches: list[ReadBatch], place: int) -> int:
         """Let the core `take` batches from `place` on, while they have only frequent events of one
@@ -248,8 +271,8 @@ class Recorder:
 
     def snapshot(self) -> bytes:
         """The state after `drain`. O(resting orders)."""
-        facts: dict[str, Any] = {
-            "day": self.day and astuple(self.day),
+        facts: _Saved = {
+            "day": astuple(self.day) if self.day else None,
             "date": self.date,
             "time_ns": self._time_ns,
             "zones": self.calendar.changes,
@@ -262,11 +285,13 @@ class Recorder:
 
     def _restore(self, state: bytes) -> None:
         head, _, books = state.partition(b"\n")
-        facts = json.loads(head)
+        facts: _Saved = json.loads(head)
         self._apply(unframe(books), Recorded(), 0)
         self._changed.clear()
-        self.day, self.date = facts["day"] and Day(*facts["day"]), facts["date"]
-        self._time_ns, self._phase = facts["time_ns"], facts["phase"]
+        self.day = Day(*facts["day"]) if facts["day"] else None
+        self.date = facts["date"]
+        self._time_ns = facts["time_ns"]
+        self._phase = facts["phase"]
         self.follow(facts.get("zones"))
         self._feed.restore(facts["feed"])
         self._waiting_breaks = [bytes.fromhex(each) for each in facts["breaks"]]
@@ -288,9 +313,9 @@ class Recorder:
 
     def _note_busts(self, busts: Iterable[tuple[int, Event]]) -> None:
         for event_seq, event in busts:
-            it = decode(event)
+            bust = wire.read(TradeBusted, event)
             self._new.busts.append(
-                Bust(event_seq, it.symbol, it.match_number, it.quantity, it.price)
+                Bust(event_seq, bust.symbol, bust.match_number, bust.quantity, bust.price)
             )
 
     # --- the frame of a date ---
@@ -497,6 +522,9 @@ def _without_numbers(batch: ReadBatch) -> tuple[int, Sequence[Event]]:
 def _from_start_of_day(events: Sequence[Event]) -> Sequence[Event]:
     for place, event in enumerate(events):
         is_system_event = event[0] == EventKind.SYSTEM_EVENT
-        if is_system_event and decode(event).code == SystemEventCode.START_OF_MESSAGES:
+        if (
+            is_system_event
+            and wire.read(SystemEventOfLog, event).code == SystemEventCode.START_OF_MESSAGES
+        ):
             return events[place:]
     return []

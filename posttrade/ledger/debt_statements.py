@@ -63,8 +63,9 @@ def debt_statements(
     judged_ns = before.loans[-1].time_ns if before.loans else 0
     if new := [each for each in found.loans if each.time_ns > judged_ns]:
         refused = tuple(_refusal(each) for each in new if each.refusal)
-        head = CommandKind.STATE_LOANS, OF_THE_LEDGER, new[-1].time_ns
-        commands.append(StateLoans(*head, refused))
+        commands.append(
+            StateLoans(CommandKind.STATE_LOANS, OF_THE_LEDGER, new[-1].time_ns, refused)
+        )
     return commands
 
 
@@ -74,7 +75,7 @@ def _refusal(given: Given) -> tuple[int, str, str, str, int, str]:
 
 
 def _ranges(found: Findings, before: Findings, *, has_gap: bool) -> Iterator[StateDebts]:
-    head = CommandKind.STATE_DEBTS, OF_THE_LEDGER, found.event_seq, found.run[1]
+    _, run_date = found.run
     rows = {row[0]: row for row in found.debts}
     names = sorted({*rows, *(row[0] for row in before.debts)})
     size = 1 if has_gap else DEBTS_TOGETHER
@@ -83,4 +84,12 @@ def _ranges(found: Findings, before: Findings, *, has_gap: bool) -> Iterator[Sta
         if has_gap:
             first, end = names[at], f"{names[at]}!"
         some = tuple(rows[name] for name in names[at : at + size] if name in rows)
-        yield StateDebts(*head, first, end, some)
+        yield StateDebts(
+            CommandKind.STATE_DEBTS,
+            OF_THE_LEDGER,
+            found.event_seq,
+            run_date,
+            first_account=first,
+            end_account=end,
+            debts=some,
+        )

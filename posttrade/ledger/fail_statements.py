@@ -106,15 +106,20 @@ def releases(ours: Iterable[Sequence[Any]], theirs: Iterable[Row]) -> list[Relea
 def statements(event_seq: int, rows: Sequence[Row], end: str = "") -> Iterator[StateFails]:
     """Commands whose ranges cover all accounts before `end`, so that they also end the fails of the
     others. Only a statement without an end confirms the last run."""
-    head = CommandKind.STATE_FAILS, OF_THE_LEDGER, event_seq
+
+    def of_range(first: str, end: str, part: list[Row]) -> StateFails:
+        return StateFails(
+            CommandKind.STATE_FAILS, OF_THE_LEDGER, event_seq, first, end, tuple(part)
+        )
+
     first, part = "", list[Row]()
     for account, group in groupby(rows, itemgetter(0)):
         own = list(group)[: FAILS_TOGETHER - ROWS_TOGETHER]
         if len(part) >= ROWS_TOGETHER:
-            yield StateFails(*head, first, account, tuple(part))
+            yield of_range(first, account, part)
             first, part = account, []
         part += own
-    yield StateFails(*head, first, end, tuple(part))
+    yield of_range(first, end, part)
 
 
 def commands_for(state: State, event_seq: int) -> list[Command]:

@@ -51,11 +51,16 @@ def receivable_rows(state: State) -> list[Row]:
 
 def receivable_statements(event_seq: int, rows: Sequence[Row]) -> Iterator[StateReceivables]:
     """Commands whose ranges cover all accounts. They must reach the log in this order."""
-    head = CommandKind.STATE_RECEIVABLES, OF_THE_LEDGER, event_seq
+
+    def of_range(first: str, end: str, part: list[Row]) -> StateReceivables:
+        return StateReceivables(
+            CommandKind.STATE_RECEIVABLES, OF_THE_LEDGER, event_seq, first, end, tuple(part)
+        )
+
     first, part = "", list[Row]()
     for account, own in groupby(rows, itemgetter(0)):
         if len(part) >= ROWS_TOGETHER:
-            yield StateReceivables(*head, first, account, tuple(part))
+            yield of_range(first, account, part)
             first, part = account, []
         part += own
-    yield StateReceivables(*head, first, "", tuple(part))
+    yield of_range(first, "", part)

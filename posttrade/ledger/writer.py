@@ -11,6 +11,7 @@ from typing import Final, NamedTuple
 from replicated_exchange.cluster.gaps import Gaps
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.reader import Position, ReadBatch
+from replicated_exchange.oms import wire
 from replicated_exchange.oms.calendar import Calendar
 from replicated_exchange.oms.events import ClearingNoted, EventKind
 from replicated_exchange.oms.events.clearing import CONFIRMED_KINDS, needs_confirmation
@@ -176,7 +177,7 @@ class LedgerWriter(SkippingConsumer):
                     if needs_confirmation(event):
                         self._cause = event_seq
                     elif event[0] == EventKind.CLEARING_NOTED and self._gap:
-                        self._take_note(event_seq, time_ns, ClearingNoted(*event))
+                        self._take_note(event_seq, time_ns, wire.read(ClearingNoted, event))
                     if house.is_settling:
                         self._settle(self._at(batches, place._replace(number=event_seq), time_ns))
             last, new = batches[-1], house.state.ledger.new_transfers

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import heapq
 from collections import Counter
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from functools import partial
 from itertools import chain, groupby, islice
 from operator import itemgetter
@@ -28,7 +28,7 @@ def merged(partitions: Sequence[Ask], question: str, **values: Any) -> Items:
     yield from _MERGERS[question](partitions, **values)
 
 
-def _answers(partitions: Sequence[Ask], question: str, values: dict[str, Any]) -> list[Items]:
+def _answers(partitions: Sequence[Ask], question: str, values: Mapping[str, object]) -> list[Items]:
     return [ask(question, **values) for ask in partitions]
 
 
@@ -104,7 +104,7 @@ def _confirmations(partitions: Sequence[Ask], **values: Any) -> Items:
 
 
 def _ledger_lists(
-    partitions: Sequence[Ask], question: str, values: dict[str, Any]
+    partitions: Sequence[Ask], question: str, values: Mapping[str, object]
 ) -> tuple[dict[str, Any], list[Items]]:
     """The merged head, and the rows of each partition with their `partition`. Only one partition
     knows an instrument, so a name is wrong only if all refuse it."""

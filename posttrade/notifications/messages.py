@@ -8,7 +8,7 @@ from __future__ import annotations
 import json
 from collections.abc import Iterable, Sequence
 from enum import StrEnum
-from typing import Any, Final, NamedTuple
+from typing import Final, NamedTuple, TypeAlias, TypedDict
 
 from replicated_exchange.cluster.gaps import Gap
 from replicated_exchange.cluster.server.plain_text import plain
@@ -88,6 +88,21 @@ class Alert(NamedTuple):
     note: str
 
 
+Data: TypeAlias = dict[str, str | int | None]
+"""The facts of a notification. docs/connect/notifications.md lists those of each type."""
+
+
+class Notice(TypedDict):
+    """The JSON of a webhook, in which a notification also waits in its queue."""
+
+    id: str
+    type: Type
+    timestamp: str
+    sequence: int | None
+    message: str
+    data: Data
+
+
 class Message(NamedTuple):
     """`key` is unique among the notifications of one destination. `event_seq` is 0 if no event has
     caused it."""
@@ -97,27 +112,32 @@ class Message(NamedTuple):
     event_seq: int
     time_ns: int
     text: str
-    data: dict[str, Any]
+    data: Data
 
     def body(self, notice_id: str) -> str:
-        """The JSON of a webhook."""
-        head = {"id": notice_id, "type": self.type, "timestamp": time_text(self.time_ns)}
-        rest = {"sequence": self.event_seq or None, "message": plain(self.text), "data": self.data}
-        return json.dumps(head | rest, separators=(",", ":"))
+        notice = Notice(
+            id=notice_id,
+            type=self.type,
+            timestamp=time_text(self.time_ns),
+            sequence=self.event_seq or None,
+            message=plain(self.text),
+            data=self.data,
+        )
+        return json.dumps(notice, separators=(",", ":"))
 
 
-def subject_of(notices: Sequence[dict[str, Any]]) -> str:
+def subject_of(notices: Sequence[Notice]) -> str:
     """The subject of a mail, or the title of a push message, that has these bodies."""
     subject = ", ".join(dict.fromkeys(_SUBJECTS[each["type"]] for each in notices))
     if len(notices) > 1:
         return f"{subject} ({len(notices)} notifications)"
     about = notices[0]["data"].get("symbol") or notices[0]["data"].get("account")
-    return f"{subject}: {plain(about)}" if about else subject
+    return f"{subject}: {plain(str(about))}" if about else subject
 
 
 def _trade(
     event: OrderExecuted | OrderExecutedAway | ExecutionBusted,
-) -> tuple[str, dict[str, Any]]:
+) -> tuple[str, Data]:
     verb = "bought" if event.side == Side.BUY else "sold"
     price = format_price(event.last_price)
     text = f"{event.account} {verb} {event.last_qty:,} {event.symbol} at {price}"
@@ -153,7 +173,7 @@ def bust(seq: int, time_ns: int, event: ExecutionBusted) -> Message:
 
 
 def call(seq: int, time_ns: int, event: AccountCalled) -> Message:
-    data = {
+    data: Data = {
         "account": event.account,
         "reason": CallReason(event.reason).name,
         "equity": money_text(event.equity),
@@ -171,10 +191,10 @@ def call_ended(seq: int, time_ns: int, event: CallEnded) -> Message:
     return Message(Type.CALL_ENDED, str(seq), seq, time_ns, text, {"account": event.account})
 
 
-def _of_alert(alert: Alert) -> tuple[str, dict[str, Any]]:
+def _of_alert(alert: Alert) -> tuple[str, Data]:
     price = format_price(alert.price)
     text = f"alert for {alert.symbol} at or {alert.direction.lower()} {price}"
-    data = {"alertId": alert.id, "symbol": alert.symbol, "direction": alert.direction}
+    data: Data = {"alertId": alert.id, "symbol": alert.symbol, "direction": alert.direction}
     text += f' ("{alert.note}")' if alert.note else ""
     return text, data | {"price": price, "note": alert.note}
 

@@ -13,9 +13,11 @@ from replicated_exchange.cluster.errors import ClientRefused
 from replicated_exchange.cluster.gaps import SHARD_NUMBERS, Gap
 from replicated_exchange.cluster.reader import EventReader, Piece, Position, ReadBatch
 from replicated_exchange.cluster.tools.consumer_lags import OF_PARTITION
+from replicated_exchange.oms import wire
 from replicated_exchange.oms.accounts.corporate_action_entitlements import ActionKind
 from replicated_exchange.oms.events import (
     CorporateActionApplied,
+    Event,
     EventKind,
     ExchangeRestored,
     OrderExecuted,
@@ -24,6 +26,7 @@ from replicated_exchange.oms.events import (
 from replicated_exchange.oms.events.table import FILLS, decode
 from replicated_exchange.oms.price import HIGHEST_PRICE
 from replicated_exchange.posttrade.consumer import Consumer, EventSource
+from replicated_exchange.posttrade.event_fields import getter
 from replicated_exchange.posttrade.notifications import messages
 from replicated_exchange.posttrade.notifications.database import (
     Database,
@@ -45,7 +48,9 @@ _OF_ACCOUNTS: Final[dict[int, tuple[Topic, Callable[[int, int, Any], Message]]]]
     EventKind.CALL_ENDED: (Topic.MARGIN_CALLS, messages.call_ended),
 }
 _EXECUTED: Final = int(EventKind.ORDER_EXECUTED)
-_ACCOUNT, _SYMBOL, _PRICE = map(OrderExecuted._fields.index, ("account", "symbol", "last_price"))
+_trade_of: Final[Callable[[Event], tuple[str, str, int]]] = getter(
+    OrderExecuted, "account", "symbol", "last_price"
+)
 _ACTIVE: Final = "status = 'ACTIVE' AND symbol = ?"
 _CONFIRMED: Final = "status IN ('ACTIVE', 'PAUSED')"
 _IN_USE: Final = (
@@ -77,11 +82,12 @@ class Reactions:
         time_ns = batch.time_ns
         for seq, event in batch.events:
             if event[0] == _EXECUTED:  # most concern nobody, and are not decoded
-                if self._subscribers(event[_ACCOUNT], Topic.FILLS):
+                account, symbol, price = _trade_of(event)
+                if self._subscribers(account, Topic.FILLS):
                     self._notify_account(seq, time_ns, decode(event))
-                low, high = self._quiet_range(event[_SYMBOL])
-                if not low < event[_PRICE] < high:
-                    self._trigger(seq, time_ns, event[_SYMBOL], event[_PRICE])
+                low, high = self._quiet_range(symbol)
+                if not low < price < high:
+                    self._trigger(seq, time_ns, symbol, price)
                 continue
             match decoded := decode(event):
                 case CorporateActionApplied(action=ActionKind.SPLIT):
@@ -268,7 +274,8 @@ class Watcher(Consumer):
         self._opened_at = None
         for seq, event in (batch.events[0] for batch in batches if batch.events):
             if takeover and event[0] == EventKind.EXCHANGE_RESTORED:
-                self._require_confirmation(takeover, Gap(decode(event).last_event_seq, seq))
+                restored = wire.read(ExchangeRestored, event)
+                self._require_confirmation(takeover, Gap(restored.last_event_seq, seq))
                 gaps = takeover.gaps()
         with self._database.transaction() as db:
             outbox = Outbox(db, self._settings, now_ms())

@@ -98,7 +98,7 @@ QUESTIONS.update(
 def answer(
     location: Location,
     question: str,
-    values: Mapping[str, Any],
+    values: Mapping[str, object],
     on_open: Callable[[Database], None] = lambda database: None,
 ) -> Answer:
     """Answer from one moment of the store. This blocks. `values` are the keywords of the question,

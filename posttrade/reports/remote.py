@@ -9,7 +9,7 @@ import ssl
 from collections.abc import Generator, Mapping
 from contextlib import closing
 from functools import partial
-from typing import Any, Final, NamedTuple
+from typing import Any, Final, NamedTuple, TypedDict
 
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.server.tls import reason
@@ -33,6 +33,14 @@ _SWITCHED_OFF: Final = {
 _CONNECT_S: Final = 3.0
 
 
+class AnswerEnd(TypedDict, total=False):
+    """The last line of an answer. It is empty unless the answer has failed, and `is_invalid` says
+    whether the question was at fault."""
+
+    error: str
+    is_invalid: bool
+
+
 class Remote(NamedTuple):
     """The port, and either a certificate or the key of web gateways."""
 
@@ -48,7 +56,7 @@ class Remote(NamedTuple):
 
 
 def ask(
-    remote: Remote, question: str, values: Mapping[str, Any], silence_s: float, path: str = PATH
+    remote: Remote, question: str, values: Mapping[str, object], silence_s: float, path: str = PATH
 ) -> Generator[Any, None, None]:
     """As questions.answer. An answer that breaks off raises Unavailable, and never just ends."""
     with closing(_pieces(remote, question, values, silence_s, path)) as pieces:
@@ -69,7 +77,7 @@ def _connect(
 
 
 def _pieces(
-    remote: Remote, question: str, values: Mapping[str, Any], silence_s: float, path: str
+    remote: Remote, question: str, values: Mapping[str, object], silence_s: float, path: str
 ) -> Generator[list[Any], None, None]:
     headers = {} if remote.tls else {"Authorization": f"Bearer {remote.key}"}
     try:
@@ -91,8 +99,9 @@ def _pieces(
     except (OSError, http.client.HTTPException, json.JSONDecodeError) as error:
         cause = reason(error) if isinstance(error, OSError) else "its response was cut off"
         raise Unavailable(f"{remote} cannot be read ({cause}): check that it runs") from error
-    if items:
-        raise (ValueError if items["is_invalid"] else Unavailable)(items["error"])
+    end: AnswerEnd = items
+    if end:
+        raise (ValueError if end["is_invalid"] else Unavailable)(end["error"])
 
 
 def _refusal(response: http.client.HTTPResponse, path: str) -> str:

@@ -23,7 +23,7 @@ from replicated_exchange.posttrade.reports.questions import (
     Answer,
     answer,
 )
-from replicated_exchange.posttrade.reports.remote import PATH
+from replicated_exchange.posttrade.reports.remote import PATH, AnswerEnd
 from replicated_exchange.posttrade.store.database import Database, Location
 
 MEMBERS_AT_ONCE: Final = 2
@@ -38,7 +38,7 @@ _UNREAD_S: Final = 300.0
 OF_ALL_PARTITIONS: Final = ("statement_file", "closing_value")
 """The questions of web gateways that home answers for the whole account."""
 
-OfAllStores: TypeAlias = Callable[[str, Mapping[str, Any]], Answer]
+OfAllStores: TypeAlias = Callable[[str, Mapping[str, object]], Answer]
 
 
 class _Reading:
@@ -48,7 +48,7 @@ class _Reading:
         self,
         location: Location,
         question: str,
-        values: Mapping[str, Any],
+        values: Mapping[str, object],
         of_all: OfAllStores | None = None,
     ) -> None:
         self._thread = system.executor(1, "report")
@@ -144,7 +144,7 @@ class ReportRoutes:
             self._operators -= 1
 
 
-async def _asked(request: web.Request, known: Mapping[str, Any]) -> tuple[str, dict[str, Any]]:
+async def _asked(request: web.Request, known: Mapping[str, object]) -> tuple[str, dict[str, Any]]:
     question = request.match_info["question"]
     if question not in known:
         raise Refusal(404, "the post-trade process does not support this query: update it")
@@ -157,7 +157,7 @@ async def _asked(request: web.Request, known: Mapping[str, Any]) -> tuple[str, d
 async def _stream(request: web.Request, reading: _Reading) -> web.StreamResponse:
     response = web.StreamResponse(headers={"Content-Type": "application/x-ndjson"})
     await response.prepare(request)
-    end: dict[str, Any] = {}
+    end: AnswerEnd = {}
     try:
         count = 1  # the state of the store does not wait for the first rows
         while (line := await _next_line(request, reading, count)) != "[]":

@@ -12,6 +12,7 @@ from operator import itemgetter
 from typing import Final, NamedTuple, TypeAlias, TypedDict
 
 from replicated_exchange.matching.types import BUY
+from replicated_exchange.oms import wire
 from replicated_exchange.oms.accounts.statement import (
     CASH,
     Line,
@@ -20,6 +21,8 @@ from replicated_exchange.oms.accounts.statement import (
     with_opening,
 )
 from replicated_exchange.oms.events import (
+    AccountBooked,
+    BalancesStated,
     BookingReason,
     Event,
     EventKind,
@@ -106,12 +109,26 @@ class Account:
     def moves_in_gaps(self, from_ns: int) -> Iterator[Numbered]:
         """One booking for the cash that has moved between partitions in each gap. It has the place
         of the balances that end the gap."""
-        name, reason = self._name, int(BookingReason.PARTITION_MOVE)
+        name = self._name
         for gap in (each for each in self.gaps() if from_ns <= each.to_ns < NEVER_NS):
             before, after = (unseen_moves(self._store, gap.event_seq - n, name) for n in (1, 0))
             if amount := after[name] - before[name]:
-                head = int(EventKind.ACCOUNT_BOOKED), "", 0, name, reason, amount
-                yield gap.event_seq, gap.to_ns, (*head, "", 0, 0, 0, 0, 0, "in skipped events")
+                booked = AccountBooked(
+                    EventKind.ACCOUNT_BOOKED,
+                    owner="",
+                    number=0,
+                    account=name,
+                    reason=int(BookingReason.PARTITION_MOVE),
+                    amount=amount,
+                    symbol="",
+                    quantity=0,
+                    cost=0,
+                    cash=0,
+                    position=0,
+                    reference=0,
+                    note="in skipped events",
+                )
+                yield gap.event_seq, gap.to_ns, wire.trimmed(booked)
 
     def positions(self, stated: Stated) -> list[Row]:
         """Symbol, quantity, cost and mark."""
@@ -166,7 +183,6 @@ class Account:
 
         of_fills = f"{_OF_SIDES}, {self._store.venue}"
         of_busts = f"{_OF_SIDES}, {self._store.venue_of_bust}"
-        booked = int(EventKind.ACCOUNT_BOOKED), ""
         stated = (
             each
             for each in self.stated()[::step]
@@ -175,7 +191,7 @@ class Account:
         return heapq.merge(
             self._sides(EventKind.ORDER_EXECUTED, of_table("executions", of_fills)),
             self._sides(EventKind.EXECUTION_BUSTED, of_table("busts", of_busts)),
-            ((row[0], row[1], booked + row[2:]) for row in of_table("bookings", _OF_BOOKINGS)),
+            map(_booking, of_table("bookings", _OF_BOOKINGS)),
             map(self._balances, stated),
             key=itemgetter(0),
             reverse=step < 0,
@@ -190,8 +206,23 @@ class Account:
             yield row[0], row[1], tuple(values.values())
 
     def _balances(self, stated: Stated) -> Numbered:
-        head = int(EventKind.BALANCES_STATED), "", stated.occasion, 0, self._name
-        return stated.event_seq, stated.time_ns, (*head, stated.cash, 0, self.positions(stated))
+        balances = BalancesStated(
+            EventKind.BALANCES_STATED,
+            owner="",
+            occasion=stated.occasion,
+            date=0,
+            account=self._name,
+            cash=stated.cash,
+            remaining=0,
+            positions=tuple(self.positions(stated)),
+        )
+        return stated.event_seq, stated.time_ns, wire.trimmed(balances)
+
+
+def _booking(row: Row) -> Numbered:
+    """The columns _OF_BOOKINGS end with the fields of the event, in their order."""
+    event_seq, time_ns, *fields = row
+    return event_seq, time_ns, AccountBooked(int(EventKind.ACCOUNT_BOOKED), "", *fields)
 
 
 def account_events(store: Store, account: str, from_ns: int) -> Iterator[Numbered]:

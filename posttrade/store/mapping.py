@@ -1,4 +1,11 @@
-"""Turns events into rows. Pure: the same events give the same rows, however they are divided."""
+"""Turns events into rows. Pure: the same events give the same rows, however they are divided.
+
+Most events add a row to the table of their subject. An event of an order also changes that order's
+row in `orders`. The mapper collects these changes, and makes one row for each order of a write.
+
+The compiled core takes the frequent events of orders (native/src/records/order_rows.c). This file
+is its reference.
+"""
 
 from __future__ import annotations
 
@@ -9,7 +16,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from enum import IntEnum
 from functools import partial
-from typing import Any, Final
+from typing import Final, NamedTuple, TypeAlias, TypeVar
 
 from replicated_exchange import native
 from replicated_exchange.cluster.codec import pack
@@ -23,6 +30,7 @@ from replicated_exchange.oms.attribution import FIX_MEMO
 from replicated_exchange.oms.calendar import Calendar
 from replicated_exchange.oms.events import BookingReason, Event, EventKind, OrdStatus
 from replicated_exchange.oms.events.codes import REMOVING
+from replicated_exchange.oms.events.fair_access import OrderDelayed, OrderReleased
 from replicated_exchange.oms.events.marks import ClosingPricesStated, MarkRulesSet
 from replicated_exchange.oms.events.routing import (
     ChildEnded,
@@ -30,15 +38,16 @@ from replicated_exchange.oms.events.routing import (
     OrderRouted,
     VenueReportRefused,
 )
-from replicated_exchange.oms.events.table import EVENT_TYPES, FILLS
 from replicated_exchange.oms.sources import EXCHANGE, source_of
+from replicated_exchange.oms.wire import EventRecord
 from replicated_exchange.posttrade.dates import ZoneChanges, changes_in, with_changes
+from replicated_exchange.posttrade.event_fields import kind_of, read_known
+from replicated_exchange.posttrade.store import rows
 from replicated_exchange.posttrade.store import schema as tables
 from replicated_exchange.posttrade.store.database import Row
 from replicated_exchange.posttrade.store.packed_rows import PackedRows
 from replicated_exchange.posttrade.store.schema import Table
 from replicated_exchange.posttrade.store.values import (
-    LONGEST_TEXT,
     attributes_in,
     capacity_and_parties,
     detail,
@@ -46,15 +55,7 @@ from replicated_exchange.posttrade.store.values import (
     terms_text,
 )
 
-_ACCEPTED: Final = int(EventKind.ORDER_ACCEPTED)
-_EXECUTED: Final = int(EventKind.ORDER_EXECUTED)
-_AWAY: Final = int(EventKind.ORDER_EXECUTED_AWAY)
-_CANCELED: Final = int(EventKind.ORDER_CANCELED)
-_REPLACED: Final = int(EventKind.ORDER_REPLACED)
-_BUSTED: Final = int(EventKind.EXECUTION_BUSTED)
-_REDUCED: Final = int(EventKind.ORDER_REDUCED)
-_ADJUSTED: Final = int(EventKind.ORDER_ADJUSTED)
-KEEP_THE_NAME: Final = (_BUSTED, _AWAY)
+KEEP_THE_NAME: Final = (int(EventKind.EXECUTION_BUSTED), int(EventKind.ORDER_EXECUTED_AWAY))
 """For an order that the nodes have forgotten, these events have the name of its last execution."""
 SELF_TRADE_PREVENTION: Final = "self-trade prevention"
 """The `detail` of a reduction that the member has not requested."""
@@ -73,42 +74,74 @@ FILL_BUSTED: Final = "fill at a venue busted"
 """The `bust_reason` of a fill at another venue."""
 FILL_CORRECTED: Final = "fill at a venue corrected"
 """The same if the next event is the fill that replaces it."""
-_CHANGED_QTY: Final = {
-    _ACCEPTED: "",
-    **dict.fromkeys(FILLS, "last_qty"),
-    _CANCELED: "canceled_qty",
-    _REPLACED: "",
-    _BUSTED: "last_qty",
-    _REDUCED: "canceled_qty",
-    int(EventKind.ORDER_MODIFIED): "canceled_qty",
-    int(EventKind.ORDER_TRIGGERED): "",
-    int(EventKind.ORDER_ACTIVATED): "",
-    _ADJUSTED: "",
-    int(EventKind.ORDER_RESTATED): "shown_qty",
-    int(EventKind.ORDER_DELAYED): "",
-    int(EventKind.ORDER_RELEASED): "",
-}
-"""The events that state an order again, and the field of each that is `changed_qty`."""
-
-
-def _place(kind: int, name: str) -> int:
-    return int(EVENT_TYPES[kind].tuple_class._fields.index(name)) if name else 0
-
-
-_PLACES: Final = {
-    kind: (_place(kind, name), _place(kind, "terms")) for kind, name in _CHANGED_QTY.items()
-}
-_MEMO_OF_CANCEL: Final = _place(_CANCELED, "memo")
-_FEE: Final = _place(_EXECUTED, "fee")
+_OUCH_REPLACE: Final = b"U"
+"""The start of the memo of a Replace Order message."""
 _NO_LOGON: Final = ("", "")
-_NOT_KNOWN: Final = ("", "", "", "", "", 0)
-"""The columns from `gateway` to `is_whole` of an order whose entry the store has not seen."""
 ANSWERED_BYTES_MAX: Final = 1 << 20
 """The core keeps answers for later writes until their questions have this size."""
 _PACKED_TABLES: Final = (
     *(tables.ORDER_EVENTS, tables.ORDERS, tables.EXECUTIONS, tables.TRADES),
     *(tables.ORDER_ATTRIBUTES, tables.REQUEST_PARTIES, tables.CANCEL_REJECTS),
 )
+
+
+_OrderChange: TypeAlias = (
+    e.OrderAccepted
+    | e.OrderExecuted
+    | e.OrderCanceled
+    | e.OrderReplaced
+    | e.OrderReduced
+    | e.OrderModified
+    | e.OrderExecutedAway
+    | e.ExecutionBusted
+    | e.OrderTriggered
+    | e.OrderActivated
+    | e.OrderAdjusted
+    | e.OrderRestated
+    | OrderDelayed
+    | OrderReleased
+)
+"""The events that state an accepted order again."""
+
+
+class _At(NamedTuple):
+    """The place of an event, with which nearly every row starts."""
+
+    event_seq: int
+    day: int
+    time_ns: int
+
+
+class _Origin(NamedTuple):
+    """The columns of `orders` that say where an order has come from."""
+
+    gateway: str = ""
+    source_address: str = ""
+    user_name: str = ""
+    capacity: str = ""
+    parties: str = ""
+
+
+_UNKNOWN_ORIGIN: Final = _Origin()
+
+
+@dataclass(slots=True)
+class _Order:
+    """What the events of one write have said about an order, apart from its latest state."""
+
+    entered: _At
+    session: str
+    firm: str
+    account: str
+    symbol: str
+    first_cl_ord_id: str
+    origin: _Origin
+    is_whole: bool
+    """Whether the store has seen the entry. If not, `entered` is only an estimate."""
+    cl_ord_id: str | None = None
+    """None while all of its events in this write are of KEEP_THE_NAME."""
+    reason: int = 0
+    terms: str = ""
 
 
 class _Question(IntEnum):
@@ -195,131 +228,82 @@ class Mapper:
     accounts that no event has defined yet, as in the history of an earlier release."""
 
     def __init__(self, calendar: Calendar, memory: Memory, firms: Mapping[str, str]) -> None:
-        self.memory, self.calendar = memory, calendar
+        self.memory = memory
+        self.calendar = calendar
         self._firms = {**firms, **memory.firms}
         self._midnight_ns = 0
         self._changes = Changes()
         self._core: native.core.OrderRows | None = None
-        self._heads: dict[int, Row] = {}
-        """The columns up to `is_whole` of the orders that Python has taken in this write."""
+        self._orders: dict[int, _Order] = {}
+        """The orders that Python has taken in this write. The core leaves their events alone."""
+        self._latest: dict[int, rows.OrderEventRow] = {}
+        """The last event of each of these orders."""
         self._answered_bytes = 0
         if native.IS_COMPILED:  # the collector would not see a cycle through the core
             answer = partial(Mapper._answer, weakref.proxy(self))
-            self._core = native.core.OrderRows(answer, self._heads)
+            self._core = native.core.OrderRows(answer, self._orders)
 
     def follow(self, zone_changes: ZoneChanges | None) -> None:
         calendar = with_changes(self.calendar, zone_changes)
         if calendar is not self.calendar:
-            self.calendar, self._midnight_ns = calendar, 0
+            self.calendar = calendar
+            self._midnight_ns = 0  # another zone has another midnight
 
     def changes_of(self, batches: Sequence[ReadBatch]) -> Changes:
-        """Events of other kinds than KINDS are ignored. After an exception, use a new mapper.
-
-        Of packed events, the core takes the frequent ones. Once Python has taken an event of an
-        order, it also takes the later ones, as if they came in the next write.
-        """
+        """Events of other kinds than KINDS are ignored. After an exception, use a new mapper."""
         self.follow(changes_in(batches))
         changes = self._changes = Changes()
-        heads = self._heads
-        latest: dict[int, Row] = {}  # rows of order_events
-        naming: dict[int, Row] = {}  # the rows of `latest` that KEEP_THE_NAME has followed
-        reasons: dict[int, int] = {}
-        all_terms: dict[int, str] = {}
-        add_event = changes.rows[tables.ORDER_EVENTS].append
-        day, last_seq, last_ns = self.memory.day, 0, 0
-        for _, time_ns, events, _, _ in batches:
-            left: Iterable[tuple[int, Event]] = events
-            if type(events) is NumberedEvents:
-                if (place := self._take_frequent(time_ns, events, 0)) == len(events):
+        for batch in batches:
+            time_ns = batch.time_ns
+            for event_seq, event in self._left_by_core(time_ns, batch.events):
+                if (handler := _HANDLERS.get(event[0])) is None:
                     continue
-                left = events.left_from(place, partial(self._take_frequent, time_ns))
-            for seq, event in left:
-                kind = event[0]
-                if kind not in KINDS:
-                    continue
-                last_seq, last_ns = seq, time_ns
                 if time_ns >= self._midnight_ns:
-                    day = self._start_day(seq, time_ns)
-                if kind not in _PLACES:
-                    _OTHERS[kind](self, (seq, day, time_ns), _named(event))
-                    continue
-                # Nearly all events pass here, so their fields are read by index.
-                name, order_id = event[2], event[3]
-                if not name.isprintable() or len(name) > LONGEST_TEXT:
-                    name = storable(name)
-                changed_at, terms_at = _PLACES[kind]
-                former_name, reason, cause, terms = "", 0, "", ""
-                if len(event) > terms_at and event[terms_at]:
-                    has_link = len(event) > terms_at + 1 and kind != _AWAY
-                    link = tuple(_named(event).link) if has_link else ()
-                    terms = all_terms[order_id] = terms_text(tuple(event[terms_at]), link)
-                if kind == _ACCEPTED:
-                    heads[order_id] = self._entered(seq, day, time_ns, event, name)
-                elif order_id not in heads:
-                    heads[order_id] = self._entered_earlier(seq, time_ns, event)
-                if kind == _EXECUTED:
-                    self._executed(seq, day, time_ns, event, name)
-                elif kind == _CANCELED:
-                    former_name = storable(event[16])
-                    reason = reasons[order_id] = event[18]
-                    if len(event) > _MEMO_OF_CANCEL:
-                        self._request_parties((seq, day, time_ns), event[1], event[_MEMO_OF_CANCEL])
-                elif kind == _REPLACED:
-                    former_name = storable(event[16])
-                    if len(event) > 17 and event[17][:1] == b"U":  # the memo of an OUCH Replace
-                        cause = NEW_PRIORITY
-                    elif len(event) > 17:
-                        self._request_parties((seq, day, time_ns), event[1], event[17])
-                elif kind in KEEP_THE_NAME:
-                    record = self._executed_away if kind == _AWAY else self._busted
-                    record((seq, day, time_ns), _named(event), name)
-                    if order_id in latest and latest[order_id][4] not in KEEP_THE_NAME:
-                        naming[order_id] = latest[order_id]
-                elif kind == _REDUCED and _named(event).prevented:
-                    cause = SELF_TRADE_PREVENTION
-                elif kind == _REDUCED and _named(event).link:
-                    cause, reason = WITH_ITS_LIST, _named(event).reason or reason
-                elif kind == _ADJUSTED:
-                    cause = ADJUSTMENTS[_named(event).cause]
-                row = latest[order_id] = (
-                    seq, day, time_ns, order_id, kind, event[4], event[5], name, *event[6:15],
-                    changed_at and event[changed_at], former_name, reason, cause, terms,
-                )  # fmt: skip
-                add_event(row)
-        new_orders = changes.rows[tables.ORDERS]
-        for order_id, head in heads.items():
-            row = latest[order_id]
-            named = naming.get(order_id) if row[4] in KEEP_THE_NAME else row
-            if named is None:
-                name = ""
-                changes.statements.append((_NAME_NEW_ROW, head[:2]))
-            else:  # the event of a requested cancel has the name of the request
-                name = named[18] or named[7] if named[4] == _CANCELED else named[7]
-            end = reasons.get(order_id, 0), all_terms.get(order_id, ""), row[0], row[2]
-            order = head + (name,) + row[8:17] + end  # noqa: RUF005
-            (new_orders if head[-1] else changes.earlier_orders).append(order)
-        if last_seq:
-            changes.last_event = max(changes.last_event or (0, 0), (last_seq, last_ns))
+                    self._start_day(event_seq, time_ns)
+                handler(self, _At(event_seq, self.memory.day, time_ns), event)
+                changes.last_event = event_seq, time_ns
+        self._finish_orders()
         self._finish_frequent()
         return changes
 
-    def _start_day(self, seq: int, time_ns: int) -> int:
-        memory, day = self.memory, self.calendar.date_of(time_ns)
+    def _start_day(self, event_seq: int, time_ns: int) -> None:
+        memory = self.memory
+        day = self.calendar.date_of(time_ns)
         self._midnight_ns = self.calendar.bounds(day)[1]
+        # A new time zone can turn the date back, but the days of the store only advance.
         if day > memory.day:
-            memory.day, memory.first_day = day, memory.first_day or day
-            self._add(tables.DAYS, day, seq, time_ns)
-        return memory.day
+            memory.day = day
+            memory.first_day = memory.first_day or day
+            self._add(tables.DAYS, rows.DayRow(day, event_seq, time_ns))
 
-    def _add(self, table: Table, *row: int | str) -> None:
+    def _add(self, table: Table, row: tuple[int | str, ...]) -> None:
+        """Add a row whose values may have passed no rule, so that a database could refuse them."""
         self._changes.rows[table].append(_safe(*row))
 
+    def _add_unchanged(self, table: Table, row: Row) -> None:
+        """Add a row whose values are known to be storable, or whose texts must not be cut."""
+        self._changes.rows[table].append(row)
+
     # --- the compiled core ---
+
+    def _left_by_core(
+        self, time_ns: int, events: Sequence[tuple[int, Event]]
+    ) -> Iterable[tuple[int, Event]]:
+        """Let the core take the frequent ones among packed events, and give the others in their
+        turn. Once Python has taken an event of an order, it also gets the later ones. Its rows are
+        applied after those of the core, as if they came in the next write."""
+        if type(events) is not NumberedEvents:
+            return events
+        place = self._take_frequent(time_ns, events, 0)
+        if place == len(events):
+            return ()
+        return events.left_from(place, partial(self._take_frequent, time_ns))
 
     def _take_frequent(self, time_ns: int, events: NumberedEvents, place: int) -> int:
         """Return the place of the next event for Python. It gets those that start a day, the first
         order of a day, and the events that continue another one."""
-        memory, carry = self.memory, self.memory.carry
+        memory = self.memory
+        carry = memory.carry
         has_orders = memory.order_days and memory.order_days[-1] == memory.day
         if time_ns >= self._midnight_ns or not has_orders or carry.first_side or carry.liquidation:
             return place
@@ -350,12 +334,12 @@ class Mapper:
                 return pack(_safe(*self._holder_of_rejected(name, data.decode())))
 
     def _forget_answers(self) -> None:
+        """The core keeps each answer, so call this after a change of anything that they show."""
         if self._core is not None:
             self._core.forget()
         self._answered_bytes = 0
 
     def _finish_frequent(self) -> None:
-        self._heads.clear()
         if self._answered_bytes > ANSWERED_BYTES_MAX:
             self._forget_answers()
         if self._core is not None:
@@ -364,79 +348,210 @@ class Mapper:
             self._changes.packed_rows = {table: PackedRows(data) for table, data in found if data}
             self._changes.packed_earlier_orders = PackedRows(earlier) if earlier else None
 
-    # --- orders ---
+    # --- the events of an accepted order ---
 
-    def _entered(self, seq: int, day: int, time_ns: int, event: Event, name: str) -> Row:
-        memory, session, order_id, account = self.memory, event[1], event[3], event[4]
-        if not memory.order_days or memory.order_days[-1] != day:
-            memory.order_days.append(day)
-            memory.first_order_ids.append(order_id)
-            self._add(tables.ORDER_DAYS, day, seq, order_id)
-        firm = self._firms.get(account, "")
-        memo = event[16] if len(event) > 16 else b""
-        origin = self._origin(session, event[2], memo)
-        if memo:
-            self._attributes((seq, day, time_ns), memo)
-        return (order_id, day, seq, time_ns, session, firm, account, event[5], name, *origin, 1)
+    def _accepted(self, at: _At, event: e.OrderAccepted) -> None:
+        memory = self.memory
+        if not memory.order_days or memory.order_days[-1] != at.day:
+            memory.order_days.append(at.day)
+            memory.first_order_ids.append(event.order_id)
+            self._add(tables.ORDER_DAYS, rows.OrderDayRow(at.day, at.event_seq, event.order_id))
+        self._orders[event.order_id] = _Order(
+            entered=at,
+            session=event.owner,
+            firm=self._firms.get(event.account, ""),
+            account=event.account,
+            symbol=event.symbol,
+            first_cl_ord_id=storable(event.cl_ord_id),
+            origin=self._origin(event.owner, event.cl_ord_id, event.memo),
+            is_whole=True,
+        )
+        self._attributes(at, event.memo)
+        self._restate(at, event)
 
-    def _attributes(self, at: Row, memo: bytes) -> None:
-        if memo[:1] == FIX_MEMO and (found := attributes_in(memo)) is not None:
-            self._add(tables.ORDER_ATTRIBUTES, *at, *found)
+    def _canceled(self, at: _At, event: e.OrderCanceled) -> None:
+        former = storable(event.orig_cl_ord_id)
+        self._restate(at, event, event.canceled_qty, orig_cl_ord_id=former, reason=event.reason)
+        order = self._orders[event.order_id]
+        order.reason = event.reason
+        if former:  # the event has the client order ID of the request, and not that of the order
+            order.cl_ord_id = former
+        self._request_parties(at, event.owner, event.memo)
 
-    def _request_parties(self, at: Row, session: str, memo: bytes) -> None:
-        if memo[:1] == FIX_MEMO:
-            _, parties = capacity_and_parties(memo)
-            row = (*at, session, parties, _attributes_of_request(memo))
-            self._changes.rows[tables.REQUEST_PARTIES].append(row)
+    def _replaced(self, at: _At, event: e.OrderReplaced) -> None:
+        cause = NEW_PRIORITY if event.memo[:1] == _OUCH_REPLACE else ""
+        self._restate(at, event, orig_cl_ord_id=storable(event.orig_cl_ord_id), cause=cause)
+        self._request_parties(at, event.owner, event.memo)
 
-    def _origin(self, session: str, name: str, memo: bytes) -> Row:
-        """The columns from `gateway` to `parties`."""
+    def _reduced(self, at: _At, event: e.OrderReduced) -> None:
+        if event.prevented:
+            self._restate(at, event, event.canceled_qty, cause=SELF_TRADE_PREVENTION)
+        elif event.link:
+            self._restate(at, event, event.canceled_qty, reason=event.reason, cause=WITH_ITS_LIST)
+        else:
+            self._restate(at, event, event.canceled_qty)
+
+    def _modified(self, at: _At, event: e.OrderModified) -> None:
+        self._restate(at, event, event.canceled_qty)
+
+    def _adjusted(self, at: _At, event: e.OrderAdjusted) -> None:
+        self._restate(at, event, cause=ADJUSTMENTS[event.cause])
+
+    def _restated(self, at: _At, event: e.OrderRestated) -> None:
+        self._restate(at, event, event.shown_qty)
+
+    def _restate(
+        self,
+        at: _At,
+        event: _OrderChange,
+        changed_qty: int = 0,
+        orig_cl_ord_id: str = "",
+        reason: int = 0,
+        cause: str = "",
+    ) -> rows.OrderEventRow:
+        """Add the event's row to `order_events`, and make it the latest state of its order."""
+        order_id = event.order_id
+        if (order := self._orders.get(order_id)) is None:
+            order = self._orders[order_id] = self._entered_earlier(at.event_seq, at.time_ns, event)
+        terms = ""
+        if event.terms:  # an event without terms leaves those of the order as they are
+            link = () if isinstance(event, e.OrderExecutedAway) else event.link
+            terms = order.terms = terms_text(tuple(event.terms), tuple(link))
+        row = _event_row(at, event, changed_qty, orig_cl_ord_id, reason, cause, terms)
+        if event.kind not in KEEP_THE_NAME:
+            order.cl_ord_id = row.cl_ord_id
+        self._latest[order_id] = row
+        self._changes.rows[tables.ORDER_EVENTS].append(row)
+        return row
+
+    def _entered_earlier(self, event_seq: int, time_ns: int, event: e.OrderFields) -> _Order:
+        """An order that was entered before this write. Its row usually exists, and is found by the
+        id and the day. The other columns count only for an order that is older than the store,
+        which gets a row in the store's first day."""
+        memory = self.memory
+        place = bisect_right(memory.first_order_ids, event.order_id)
+        day = memory.order_days[place - 1] if place else memory.first_day
+        cl_ord_id = event.cl_ord_id
+        if isinstance(event, (e.OrderCanceled, e.OrderReplaced)):
+            cl_ord_id = event.orig_cl_ord_id or cl_ord_id
+        return _Order(
+            entered=_At(event_seq, day, time_ns),
+            session=event.owner,
+            firm=self._firms.get(event.account, ""),
+            account=event.account,
+            symbol=event.symbol,
+            first_cl_ord_id=storable(cl_ord_id),
+            origin=_UNKNOWN_ORIGIN,
+            is_whole=False,
+        )
+
+    def _finish_orders(self) -> None:
+        """Make one row of `orders` for each order that Python has taken in this write."""
+        changes = self._changes
+        new_orders = changes.rows[tables.ORDERS]
+        for order_id, order in self._orders.items():
+            if order.cl_ord_id is None:
+                # An existing row keeps its client order ID, but a new one would have none.
+                changes.statements.append((_NAME_NEW_ROW, (order_id, order.entered.day)))
+            row = _order_row(order, self._latest[order_id])
+            if order.is_whole:
+                new_orders.append(row)
+            else:
+                changes.earlier_orders.append(row)
+        self._orders.clear()
+        self._latest.clear()
+
+    def listed(self, event_seq: int, time_ns: int, listed: e.OrderListed) -> rows.OrderRow:
+        """The row of an open order of the nodes, as of this event."""
+        order = self._entered_earlier(event_seq, time_ns, listed)
+        order.cl_ord_id = storable(listed.cl_ord_id)
+        order.terms = terms_text(tuple(listed.terms), tuple(listed.link))
+        return _order_row(order, _event_row(order.entered, listed))
+
+    # --- who has sent a request ---
+
+    def _origin(self, session: str, cl_ord_id: str, memo: bytes) -> _Origin:
         carry = self.memory.carry
         if carry.liquidation:
-            liquidation, carry.liquidation = carry.liquidation, ()
-            if tuple(liquidation) == (session, name):
-                return (*EXCHANGE, "", "")
-        logon = self.memory.logons.get(session, _NO_LOGON)
+            liquidation = tuple(carry.liquidation)  # it is a list after a restart
+            carry.liquidation = ()
+            if liquidation == (session, cl_ord_id):
+                return _Origin(EXCHANGE.gateway, EXCHANGE.address, EXCHANGE.user)
+        gateway, address = self.memory.logons.get(session, _NO_LOGON)
         if not memo:
-            return (*logon, "", "", "")
-        if (source := source_of(memo)) is not None:
-            return (*map(storable, source), *capacity_and_parties(memo))
-        return (*logon, "", *capacity_and_parties(memo))
+            return _Origin(gateway, address)
+        user = ""
+        if (source := source_of(memo)) is not None:  # it is more exact than the session's logon
+            gateway, address, user = map(storable, source)
+        capacity, parties = capacity_and_parties(memo)
+        return _Origin(gateway, address, user, capacity, parties)
 
-    def _entered_earlier(self, seq: int, time_ns: int, event: Event) -> Row:
-        """The row is inserted only if the order is older than the store, in its first day."""
-        memory, order_id, account = self.memory, event[3], event[4]
-        place = bisect_right(memory.first_order_ids, order_id)
-        day = memory.order_days[place - 1] if place else memory.first_day
-        name = storable(event[16] or event[2] if event[0] in (_CANCELED, _REPLACED) else event[2])
-        firm = self._firms.get(account, "")
-        return (order_id, day, seq, time_ns, event[1], firm, account, event[5], name, *_NOT_KNOWN)
+    def _attributes(self, at: _At, memo: bytes) -> None:
+        if memo[:1] == FIX_MEMO and (found := attributes_in(memo)) is not None:
+            restrictions, origination, attributes = found
+            row = rows.OrderAttributesRow(*at, restrictions, origination, attributes)
+            self._add(tables.ORDER_ATTRIBUTES, row)
 
-    def listed(self, seq: int, time_ns: int, order: Event) -> Row:
-        """The row of an open order of the nodes, as of this event."""
-        terms, link = _named(order).terms, _named(order).link
-        state = storable(order[2]), *order[6:15], 0, terms_text(tuple(terms), tuple(link))
-        return (*self._entered_earlier(seq, time_ns, order), *state, seq, time_ns)
+    def _request_parties(self, at: _At, session: str, memo: bytes) -> None:
+        if memo[:1] == FIX_MEMO:
+            _, parties = capacity_and_parties(memo)
+            attributes = _attributes_of_request(memo)
+            row = rows.RequestPartiesRow(*at, session, parties, attributes)
+            self._add_unchanged(tables.REQUEST_PARTIES, row)
 
-    def _rejected(self, at: Row, order: e.OrderRejected) -> None:
-        """The event of a duplicate describes the original order, which must not change."""
-        seq, day, time_ns = at
-        name = order.cl_ord_id
-        if order.order_id and isinstance(order.found, str):
-            name = order.found or name
-        asked = order.side, order.order_type, order.time_in_force, order.quantity, order.price
-        state = name, *asked, 0, 0, 0, OrdStatus.REJECTED
-        terms = terms_text(tuple(order.terms), tuple(order.link))
-        names = order.account, order.symbol
-        failed = f" ({order.failed_order})" if order.failed_order else ""
-        why = order.reason, detail(order.found, order.limit) + failed
-        self._add(tables.ORDER_EVENTS, *at, -seq, order.kind, *names, *state, 0, "", *why, terms)
-        whose = order.owner, *self._holder_of_rejected(order.owner, order.account)
-        head = _safe(-seq, day, seq, time_ns, *whose, order.symbol, name)
-        origin = self._origin(order.owner, order.cl_ord_id, order.memo)
-        self._attributes(at, order.memo)
-        row = (*head, *origin, 1, *_safe(*state, order.reason), terms, seq, time_ns)
-        self._changes.rows[tables.ORDERS].append(row)
+    def _liquidation_ordered(self, at: _At, event: e.LiquidationOrdered) -> None:
+        self.memory.carry.liquidation = event.owner, event.cl_ord_id
+
+    # --- rejections ---
+
+    def _rejected(self, at: _At, event: e.OrderRejected) -> None:
+        """A rejected order has no id, so its rows have the negative number of its event. The event
+        of a duplicate describes the original order, whose rows must not change."""
+        cl_ord_id = event.cl_ord_id
+        if event.order_id and isinstance(event.found, str):  # a duplicate has its own ID there
+            cl_ord_id = event.found or cl_ord_id
+        failed = f" ({event.failed_order})" if event.failed_order else ""
+        terms = terms_text(tuple(event.terms), tuple(event.link))
+        as_sent = rows.OrderEventRow(
+            *at,
+            order_id=-at.event_seq,
+            kind=event.kind,
+            account=event.account,
+            symbol=event.symbol,
+            cl_ord_id=cl_ord_id,
+            side=event.side,
+            order_type=event.order_type,
+            time_in_force=event.time_in_force,
+            quantity=event.quantity,
+            price=event.price,
+            cum_qty=0,
+            leaves_qty=0,
+            cum_value=0,
+            ord_status=OrdStatus.REJECTED,
+            changed_qty=0,
+            orig_cl_ord_id="",
+            reason=event.reason,
+            detail=detail(event.found, event.limit) + failed,
+            terms=terms,
+        )
+        row = rows.OrderEventRow._make(_safe(*as_sent))
+        self._add_unchanged(tables.ORDER_EVENTS, row)
+        firm, account = self._holder_of_rejected(event.owner, event.account)
+        order = _Order(
+            entered=at,
+            session=storable(event.owner),
+            firm=storable(firm),
+            account=storable(account),
+            symbol=row.symbol,
+            first_cl_ord_id=row.cl_ord_id,
+            origin=self._origin(event.owner, event.cl_ord_id, event.memo),
+            is_whole=True,
+            cl_ord_id=row.cl_ord_id,
+            reason=row.reason,
+            terms=terms,
+        )
+        self._attributes(at, event.memo)
+        self._add_unchanged(tables.ORDERS, _order_row(order, row))
 
     def _holder_of_rejected(self, session: str, sent_account: str) -> tuple[str, str]:
         """The firm and the account. The client has perhaps sent none, or that of another."""
@@ -445,212 +560,515 @@ class Mapper:
             account = self.memory.accounts.get(session, account)
         return self._firms.get(account, ""), account
 
-    def _cancel_rejected(self, at: Row, event: e.CancelRejected) -> None:
-        whose = event.order_id, event.owner, event.account, event.symbol
-        asked = event.cl_ord_id, event.orig_cl_ord_id, event.response_to
-        why = event.reason, detail(event.found, event.limit)
-        self._add(tables.CANCEL_REJECTS, *at, *whose, *asked, *why)
+    def _cancel_rejected(self, at: _At, event: e.CancelRejected) -> None:
+        row = rows.CancelRejectRow(
+            *at,
+            order_id=event.order_id,
+            session=event.owner,
+            account=event.account,
+            symbol=event.symbol,
+            cl_ord_id=event.cl_ord_id,
+            orig_cl_ord_id=event.orig_cl_ord_id,
+            response_to=event.response_to,
+            reason=event.reason,
+            detail=detail(event.found, event.limit),
+        )
+        self._add(tables.CANCEL_REJECTS, row)
         self._request_parties(at, storable(event.owner), event.memo)
-
-    def _liquidation_ordered(self, at: Row, event: e.LiquidationOrdered) -> None:
-        self.memory.carry.liquidation = event.owner, event.cl_ord_id
 
     # --- other venues ---
 
-    def _routed(self, at: Row, child: OrderRouted) -> None:
-        asked = child.order_id, child.symbol, child.quantity, child.price
-        self._add(tables.ROUTES, *at, child.kind, child.child_id, child.venue, *asked, "", "")
+    def _routed(self, at: _At, event: OrderRouted) -> None:
+        row = rows.RouteRow(
+            *at,
+            kind=event.kind,
+            child_id=event.child_id,
+            venue=event.venue,
+            order_id=event.order_id,
+            symbol=event.symbol,
+            quantity=event.quantity,
+            price=event.price,
+        )
+        self._add(tables.ROUTES, row)
 
-    def _executed_away(self, at: Row, fill: e.OrderExecutedAway, name: str) -> None:
-        """An execution without a trade."""
-        whose = fill.order_id, fill.owner, self._firms.get(fill.account, ""), fill.account
-        shares = fill.last_qty, fill.last_price
-        rest = fill.symbol, name, fill.side, *shares, fill.liquidity, fill.fee, 0, fill.venue
-        self._changes.rows[tables.EXECUTIONS].append((*at, 0, *whose, *rest))
-        child = fill.kind, fill.child_id, fill.venue, fill.order_id, fill.symbol
-        self._add(tables.ROUTES, *at, *child, *shares, fill.exec_id, "")
+    def _executed_away(self, at: _At, event: e.OrderExecutedAway) -> None:
+        """A fill at another venue is an execution without a trade."""
+        state = self._restate(at, event, event.last_qty)
+        execution = self._execution_row(at, event, state.cl_ord_id, 0, event.venue)
+        self._add_unchanged(tables.EXECUTIONS, execution)
+        self._add(tables.ROUTES, _route_of_fill(at, event, event.exec_id))
 
-    def _recalled(self, at: Row, child: ChildRecalled) -> None:
-        self._add(tables.ROUTES, *at, child.kind, child.child_id, child.venue, 0, "", 0, 0, "", "")
+    def _recalled(self, at: _At, event: ChildRecalled) -> None:
+        self._add(tables.ROUTES, rows.RouteRow(*at, event.kind, event.child_id, event.venue))
 
-    def _child_ended(self, at: Row, child: ChildEnded) -> None:
-        rest = child.order_id, "", child.returned_qty, 0, "", ""
-        self._add(tables.ROUTES, *at, child.kind, child.child_id, child.venue, *rest)
+    def _child_ended(self, at: _At, event: ChildEnded) -> None:
+        row = rows.RouteRow(
+            *at,
+            kind=event.kind,
+            child_id=event.child_id,
+            venue=event.venue,
+            order_id=event.order_id,
+            quantity=event.returned_qty,
+        )
+        self._add(tables.ROUTES, row)
 
-    def _report_refused(self, at: Row, report: VenueReportRefused) -> None:
-        rest = 0, "", report.quantity, report.price, report.exec_id, report.problem
-        self._add(tables.ROUTES, *at, report.kind, report.child_id, report.venue, *rest)
+    def _report_refused(self, at: _At, event: VenueReportRefused) -> None:
+        row = rows.RouteRow(
+            *at,
+            kind=event.kind,
+            child_id=event.child_id,
+            venue=event.venue,
+            quantity=event.quantity,
+            price=event.price,
+            exec_id=event.exec_id,
+            detail=event.problem,
+        )
+        self._add(tables.ROUTES, row)
 
     # --- trades ---
 
-    def _executed(self, seq: int, day: int, time_ns: int, event: Event, name: str) -> None:
-        _, session, _, order_id, account, symbol, side = event[:7]
-        quantity, price, number, liquidity = event[16:20]
-        fee, firm = event[_FEE] if len(event) > _FEE else 0, self._firms.get(account, "")
-        row = (
-            seq, day, time_ns, number, order_id, session, firm, account, symbol, name, side,
-            quantity, price, liquidity, fee, 0, "",
-        )  # fmt: skip
-        rows, carry = self._changes.rows, self.memory.carry
-        rows[tables.EXECUTIONS].append(row)
-        first = carry.first_side
-        if not first or first[3] != number:
-            carry.first_side = row
-            return
-        carry.first_side = ()
-        buy, sell = (row, first) if side == BUY else (first, row)
-        aggressor = BUY if buy[13] in REMOVING else SELL if sell[13] in REMOVING else 0
-        trade = (
-            number, day, first[0], time_ns, symbol, quantity, price, int(aggressor),
-            buy[0], buy[4], buy[7], sell[0], sell[4], sell[7], 0,
-        )  # fmt: skip
-        rows[tables.TRADES].append(trade)
+    def _executed(self, at: _At, event: e.OrderExecuted) -> None:
+        """The two executions of a trade follow each other, and the second one completes it."""
+        state = self._restate(at, event, event.last_qty)
+        execution = self._execution_row(at, event, state.cl_ord_id, event.match_number, "")
+        self._add_unchanged(tables.EXECUTIONS, execution)
+        carry = self.memory.carry
+        # After a restart the waiting row is a list, because the store keeps it in JSON.
+        first = rows.ExecutionRow(*carry.first_side) if carry.first_side else None
+        if first is not None and first.match_number == event.match_number:
+            carry.first_side = ()
+            self._add_unchanged(tables.TRADES, _trade_row(first, execution))
+        else:
+            carry.first_side = execution
 
-    def _trade_busted(self, at: Row, event: e.TradeBusted) -> None:
+    def _execution_row(
+        self,
+        at: _At,
+        event: e.OrderExecuted | e.OrderExecutedAway,
+        cl_ord_id: str,
+        match_number: int,
+        venue: str,
+    ) -> rows.ExecutionRow:
+        return rows.ExecutionRow(
+            *at,
+            match_number=match_number,
+            order_id=event.order_id,
+            session=event.owner,
+            firm=self._firms.get(event.account, ""),
+            account=event.account,
+            symbol=event.symbol,
+            cl_ord_id=cl_ord_id,
+            side=event.side,
+            quantity=event.last_qty,
+            price=event.last_price,
+            liquidity=event.liquidity,
+            fee=event.fee,
+            venue=venue,
+        )
+
+    def _trade_busted(self, at: _At, event: e.TradeBusted) -> None:
+        """Only this event has the reason, which the rows of the two sides that follow it need."""
         self.memory.carry.bust_reason = storable(event.reason)
         self._changes.statements += bust_marks(event.match_number, is_busted=True)
 
-    def _busted(self, at: Row, side: e.ExecutionBusted, name: str) -> None:
-        trade = side.match_number, side.execution_seq
-        order = side.order_id, side.owner, side.account, side.symbol, name, side.side
-        amounts = side.last_qty, side.last_price, side.fee
-        reason = self.memory.carry.bust_reason
-        if side.venue:
-            reason = FILL_CORRECTED if side.is_corrected else FILL_BUSTED
-            child = side.kind, side.child_id, side.venue, side.order_id, side.symbol
-            self._add(tables.ROUTES, *at, *child, *amounts[:2], "", "")
-            self._changes.statements.append(fill_mark(side.execution_seq, is_busted=True))
-        self._add(tables.BUSTS, *at, *trade, *order, *amounts, reason)
+    def _busted(self, at: _At, event: e.ExecutionBusted) -> None:
+        state = self._restate(at, event, event.last_qty)
+        bust_reason = self.memory.carry.bust_reason
+        if event.venue:  # a fill at another venue has no trade, and so no TradeBusted
+            bust_reason = FILL_CORRECTED if event.is_corrected else FILL_BUSTED
+            self._add(tables.ROUTES, _route_of_fill(at, event, exec_id=""))
+            self._changes.statements.append(fill_mark(event.execution_seq, is_busted=True))
+        row = rows.BustRow(
+            *at,
+            match_number=event.match_number,
+            execution_seq=event.execution_seq,
+            order_id=event.order_id,
+            session=event.owner,
+            account=event.account,
+            symbol=event.symbol,
+            cl_ord_id=state.cl_ord_id,
+            side=event.side,
+            quantity=event.last_qty,
+            price=event.last_price,
+            fee=event.fee,
+            bust_reason=bust_reason,
+        )
+        self._add(tables.BUSTS, row)
 
-    def _instrument_day_ended(self, at: Row, day: e.InstrumentDayEnded) -> None:
-        prices = day.open_price, day.high_price, day.low_price, day.last_price
-        sums = day.volume, day.value, day.trade_count
-        self._add(tables.INSTRUMENT_DAYS, *at, day.symbol, *prices, *sums)
+    def _instrument_day_ended(self, at: _At, event: e.InstrumentDayEnded) -> None:
+        row = rows.InstrumentDayRow(
+            *at,
+            symbol=event.symbol,
+            open_price=event.open_price,
+            high_price=event.high_price,
+            low_price=event.low_price,
+            close_price=event.last_price,
+            volume=event.volume,
+            value=event.value,
+            trade_count=event.trade_count,
+        )
+        self._add(tables.INSTRUMENT_DAYS, row)
 
-    def _trading_action(self, at: Row, event: e.TradingAction) -> None:
-        self._add(tables.PHASES, *at, event.symbol, event.trading_state)
+    def _trading_action(self, at: _At, event: e.TradingAction) -> None:
+        self._add(tables.PHASES, rows.PhaseRow(*at, event.symbol, event.trading_state))
 
-    def _auction_indicated(self, at: Row, event: e.AuctionIndicated) -> None:
-        result = event.auction, event.paired_qty, event.price
-        self._add(tables.INDICATIONS, *at, event.symbol, *result)
+    def _auction_indicated(self, at: _At, event: e.AuctionIndicated) -> None:
+        row = rows.IndicationRow(
+            *at,
+            symbol=event.symbol,
+            trading_state=event.auction,
+            quantity=event.paired_qty,
+            price=event.price,
+        )
+        self._add(tables.INDICATIONS, row)
 
     # --- money and shares ---
 
-    def _booked(self, at: Row, booking: e.AccountBooked) -> None:
+    def _booked(self, at: _At, event: e.AccountBooked) -> None:
         self._drop_summary(at, tables.BOOKINGS)
-        self._add(tables.BOOKINGS, *at, *booking[2:])
+        row = rows.BookingRow(
+            *at,
+            number=event.number,
+            account=event.account,
+            reason=event.reason,
+            amount=event.amount,
+            symbol=event.symbol,
+            quantity=event.quantity,
+            cost=event.cost,
+            cash=event.cash,
+            position=event.position,
+            reference=event.reference,
+            note=event.note,
+        )
+        self._add(tables.BOOKINGS, row)
 
-    def _shares_allocated(self, at: Row, event: e.SharesAllocated) -> None:
-        names = event.account, event.alloc_id, event.symbol
-        self._add(tables.ALLOCATIONS, *at, *names, event.is_reversal, event.quantity, event.value)
+    def _shares_allocated(self, at: _At, event: e.SharesAllocated) -> None:
+        row = rows.AllocationRow(
+            *at,
+            account=event.account,
+            name=event.alloc_id,
+            symbol=event.symbol,
+            is_reversal=event.is_reversal,
+            quantity=event.quantity,
+            value=event.value,
+        )
+        self._add(tables.ALLOCATIONS, row)
 
-    def _cash_adjusted(self, at: Row, event: e.CashAdjusted) -> None:
-        reason = BookingReason.DEPOSIT if event.amount > 0 else BookingReason.WITHDRAWAL
-        booking = 0, event.account, reason, event.amount, "", 0, 0, event.cash, 0, 0, ""
-        self._add(tables.BOOKINGS, *at, *booking)
-        self.memory.carry.summary_seq = at[0]
+    def _cash_adjusted(self, at: _At, event: e.CashAdjusted) -> None:
+        row = rows.BookingRow(
+            *at,
+            number=0,
+            account=event.account,
+            reason=BookingReason.DEPOSIT if event.amount > 0 else BookingReason.WITHDRAWAL,
+            amount=event.amount,
+            symbol="",
+            quantity=0,
+            cost=0,
+            cash=event.cash,
+            position=0,
+            reference=0,
+            note="",
+        )
+        self._add(tables.BOOKINGS, row)
+        self.memory.carry.summary_seq = at.event_seq
 
-    def _action_applied(self, at: Row, action: e.CorporateActionApplied) -> None:
+    def _action_applied(self, at: _At, event: e.CorporateActionApplied) -> None:
         self._drop_summary(at, tables.CORPORATE_ACTIONS)
-        terms = action.into, action.new_shares, action.old_shares, action.cash
-        effect = action.price_before, action.price_after, action.paid
-        self._add(tables.CORPORATE_ACTIONS, *at, action.symbol, action.action, *terms, *effect)
+        row = rows.CorporateActionRow(
+            *at,
+            symbol=event.symbol,
+            action=event.action,
+            into_symbol=event.into,
+            new_shares=event.new_shares,
+            old_shares=event.old_shares,
+            cash_per_share=event.cash,
+            price_before=event.price_before,
+            price_after=event.price_after,
+            paid=event.paid,
+        )
+        self._add(tables.CORPORATE_ACTIONS, row)
 
-    def _dividend_corrected(self, at: Row, event: e.DividendCorrected) -> None:
-        if more := event.cash - event.cash_before:
-            terms = event.symbol, ActionKind.DIVIDEND, "", 0, 1, more
-            effect = event.price_before, event.price_after, event.paid
-            self._add(tables.CORPORATE_ACTIONS, *at, *terms, *effect)
+    def _dividend_corrected(self, at: _At, event: e.DividendCorrected) -> None:
+        """A correction is stored as a further dividend, whose amount is the difference."""
+        if event.cash == event.cash_before:
+            return
+        row = rows.CorporateActionRow(
+            *at,
+            symbol=event.symbol,
+            action=ActionKind.DIVIDEND,
+            into_symbol="",
+            new_shares=0,
+            old_shares=1,
+            cash_per_share=event.cash - event.cash_before,
+            price_before=event.price_before,
+            price_after=event.price_after,
+            paid=event.paid,
+        )
+        self._add(tables.CORPORATE_ACTIONS, row)
 
-    def _shares_converted(self, at: Row, event: e.SharesConverted) -> None:
-        keeping = ActionKind.SPIN_OFF if event.new_shares else ActionKind.DIVIDEND
-        action = keeping if event.keeps else ActionKind.MERGER
-        terms = event.into, event.new_shares, event.old_shares, event.cash * CASH_PER_UNIT
-        self._add(tables.CORPORATE_ACTIONS, *at, event.symbol, action, *terms, 0, 0, event.paid)
-        self.memory.carry.summary_seq = at[0]
+    def _shares_converted(self, at: _At, event: e.SharesConverted) -> None:
+        if not event.keeps:
+            action = ActionKind.MERGER
+        elif event.new_shares:
+            action = ActionKind.SPIN_OFF
+        else:
+            action = ActionKind.DIVIDEND
+        row = rows.CorporateActionRow(
+            *at,
+            symbol=event.symbol,
+            action=action,
+            into_symbol=event.into,
+            new_shares=event.new_shares,
+            old_shares=event.old_shares,
+            cash_per_share=event.cash * CASH_PER_UNIT,
+            price_before=0,
+            price_after=0,
+            paid=event.paid,
+        )
+        self._add(tables.CORPORATE_ACTIONS, row)
+        self.memory.carry.summary_seq = at.event_seq
 
-    def _drop_summary(self, at: Row, table: Table) -> None:
+    def _drop_summary(self, at: _At, table: Table) -> None:
         """Rules 3 and 4 have only CashAdjusted and SharesConverted. Under later rules the exact
         event directly follows them, and replaces their row."""
-        if (seq := at[0] - 1) == self.memory.carry.summary_seq:
+        previous_seq = at.event_seq - 1
+        if previous_seq == self.memory.carry.summary_seq:
             is_summary = "number = 0" if table is tables.BOOKINGS else "price_before = 0"
             drop = f"DELETE FROM {table.name} WHERE event_seq = ? AND {is_summary}"
-            self._changes.statements.append((drop, (seq,)))
+            self._changes.statements.append((drop, (previous_seq,)))
 
-    def _balances_stated(self, at: Row, part: e.BalancesStated) -> None:
-        carry, (seq, _, time_ns), value = self.memory.carry, at, 0
-        if carry.balances and carry.balances[0] == part.account:
-            _, seq, value = carry.balances
-        rows = self._changes.rows[tables.POSITIONS]
-        for symbol, quantity, cost, mark in part.positions:
-            rows.append((seq, part.date, part.account, symbol, quantity, cost, mark))
-            value += quantity * mark
-        carry.balances = (part.account, seq, value) if part.remaining else ()
-        if not part.remaining:
-            sums = part.cash, value, part.cash + value
-            self._add(tables.BALANCES, seq, part.date, time_ns, part.account, part.occasion, *sums)
-            for amount in part.moved:
-                self._add(tables.MOVED_CASH, seq, part.date, time_ns, part.account, amount)
+    def _balances_stated(self, at: _At, event: e.BalancesStated) -> None:
+        """The balances of an account with many positions come in several events. All their rows
+        have the number of the first one, by which readers join them."""
+        carry = self.memory.carry
+        account = event.account
+        day = event.date  # a close after midnight still belongs to its trading date
+        first_seq = at.event_seq
+        market_value = 0
+        if carry.balances and carry.balances[0] == account:
+            _, first_seq, market_value = carry.balances
+        positions = self._changes.rows[tables.POSITIONS]
+        for symbol, quantity, cost, mark in event.positions:
+            positions.append(
+                rows.PositionRow(first_seq, day, account, symbol, quantity, cost, mark)
+            )
+            market_value += quantity * mark
+        if event.remaining:
+            carry.balances = account, first_seq, market_value
+            return
+        carry.balances = ()
+        row = rows.BalanceRow(
+            event_seq=first_seq,
+            day=day,
+            time_ns=at.time_ns,
+            account=account,
+            occasion=event.occasion,
+            cash=event.cash,
+            market_value=market_value,
+            equity=event.cash + market_value,
+        )
+        self._add(tables.BALANCES, row)
+        for amount in event.moved:
+            moved = rows.MovedCashRow(first_seq, day, at.time_ns, account, amount)
+            self._add(tables.MOVED_CASH, moved)
 
-    def _statement_ended(self, at: Row, event: e.StatementEnded) -> None:
-        if event.occasion == e.Occasion.CLOSING:
-            self._add(tables.CLOSES, *at, event.date, event.day, event.accounts)
-            seq, day, time_ns = at
-            zones = self.calendar.changes
-            if event.date < day and zones and zones[0].since_ns < time_ns:
-                self._changes.statements.append((_DATE_STATISTICS, (event.date, seq, seq)))
+    def _statement_ended(self, at: _At, event: e.StatementEnded) -> None:
+        if event.occasion != e.Occasion.CLOSING:
+            return
+        row = rows.CloseRow(*at, trading_date=event.date, number=event.day, accounts=event.accounts)
+        self._add(tables.CLOSES, row)
+        # Before the exchange has a time zone of its own, its dates need not be days of the store.
+        zones = self.calendar.changes
+        has_own_zone = bool(zones) and zones[0].since_ns < at.time_ns
+        if has_own_zone and event.date < at.day:
+            parameters = event.date, at.event_seq, at.event_seq
+            self._changes.statements.append((_DATE_STATISTICS, parameters))
 
-    def _date_started(self, at: Row, event: e.TradeDateStarted) -> None:
+    def _date_started(self, at: _At, event: e.TradeDateStarted) -> None:
         """`changes_of` has taken its zones, and it only starts a day."""
 
-    def _clearing_noted(self, at: Row, note: e.ClearingNoted) -> None:
-        """Unlike other texts, the content is not cut."""
-        head = _safe(*at, note.subject, note.operator, note.account, note.asset, note.amount)
-        content = note.text if note.text.isprintable() else storable(note.text)
-        self._changes.rows[tables.NOTES].append((*head, content))
+    def _clearing_noted(self, at: _At, event: e.ClearingNoted) -> None:
+        row = rows.NoteRow(
+            *at,
+            subject=storable(event.subject),
+            operator=storable(event.operator),
+            account=storable(event.account),
+            asset=storable(event.asset),
+            amount=clamped(int(event.amount)),
+            # The reconciliation parses the content, so unlike other texts it is not cut.
+            content=event.text if event.text.isprintable() else storable(event.text),
+        )
+        self._add_unchanged(tables.NOTES, row)
 
     # --- members and the exchange ---
 
-    def _accounts_defined(self, at: Row, event: e.AccountsDefined) -> None:
-        types = {account: (firm, kind) for account, firm, kind, *_ in event.accounts}
-        for account, (firm, kind) in types.items():
+    def _accounts_defined(self, at: _At, event: e.AccountsDefined) -> None:
+        # The key of the table admits one row for an account that the event names twice.
+        defined = {account: (firm, kind) for account, firm, kind, *_ in event.accounts}
+        for account, (firm, account_type) in defined.items():
             self._firms[account] = storable(firm)
-            self._add(tables.ACCOUNT_HISTORY, *at, account, firm, kind)
+            self._add(tables.ACCOUNT_HISTORY, rows.AccountRow(*at, account, firm, account_type))
         self._forget_answers()
 
-    def _sessions_defined(self, at: Row, event: e.SessionsDefined) -> None:
+    def _sessions_defined(self, at: _At, event: e.SessionsDefined) -> None:
         for session, account in dict(event.sessions).items():
             self.memory.accounts[session] = account
-            self._add(tables.SESSIONS, *at, session, account)
+            self._add(tables.SESSIONS, rows.SessionRow(*at, session, account))
         self._forget_answers()
 
-    def _mandates_changed(self, at: Row, event: e.MandatesStarted | e.MandatesEnded) -> None:
-        is_active, mandates = event.kind == EventKind.MANDATES_STARTED, self.memory.mandates
+    def _mandates_started(self, at: _At, event: e.MandatesStarted) -> None:
         for session, account in event.mandates:
-            (mandates.add if is_active else mandates.discard)((session, account))
-            self._add(tables.MANDATES, *at, session, account, int(is_active))
+            self.memory.mandates.add((session, account))
+            self._add(tables.MANDATES, rows.MandateRow(*at, session, account, is_active=1))
         self._forget_answers()
 
-    def _session_opened(self, at: Row, event: e.SessionOpened) -> None:
-        logon = storable(event.gateway_id), storable(event.address)
-        self.memory.logons[event.owner] = logon
-        self._add(tables.LOGONS, *at, event.owner, *logon)
+    def _mandates_ended(self, at: _At, event: e.MandatesEnded) -> None:
+        for session, account in event.mandates:
+            self.memory.mandates.discard((session, account))
+            self._add(tables.MANDATES, rows.MandateRow(*at, session, account, is_active=0))
         self._forget_answers()
 
-    def _mark_rules_set(self, at: Row, event: MarkRulesSet) -> None:
-        self._add(tables.MARK_RULES, *at, event.min_value)
+    def _session_opened(self, at: _At, event: e.SessionOpened) -> None:
+        session = event.owner
+        gateway = storable(event.gateway_id)
+        source_address = storable(event.address)
+        self.memory.logons[session] = gateway, source_address
+        self._add(tables.LOGONS, rows.LogonRow(*at, session, gateway, source_address))
+        self._forget_answers()
 
-    def _closing_prices_stated(self, at: Row, event: ClosingPricesStated) -> None:
-        seq, _, time_ns = at
+    def _mark_rules_set(self, at: _At, event: MarkRulesSet) -> None:
+        self._add(tables.MARK_RULES, rows.MarkRulesRow(*at, event.min_value))
+
+    def _closing_prices_stated(self, at: _At, event: ClosingPricesStated) -> None:
+        on_its_date = at._replace(day=event.date)
         for symbol, price, *_ in event.prices:
-            self._add(tables.CLOSING_PRICES, seq, event.date, time_ns, symbol, price)
+            self._add(tables.CLOSING_PRICES, rows.ClosingPriceRow(*on_its_date, symbol, price))
 
-    def _identifiers_set(self, at: Row, event: e.IdentifiersSet) -> None:
-        for key, value in {tuple(row[:3]): row[3] for row in event.rows}.items():
-            self._add(tables.IDENTIFIERS, *at, event.date, *key, value)
+    def _identifiers_set(self, at: _At, event: e.IdentifiersSet) -> None:
+        # The key of the table admits one row for a field that the event sets twice.
+        settings = {(scope, name, key): value for scope, name, key, value, *_ in event.rows}
+        for (scope, name, key), value in settings.items():
+            row = rows.IdentifierRow(
+                *at, from_date=event.date, scope=scope, name=name, field=key, setting=value
+            )
+            self._add(tables.IDENTIFIERS, row)
 
-    def _restored(self, at: Row, event: e.ExchangeRestored) -> None:
-        self._add(tables.RESTORES, *at, event.is_rescue, event.last_event_seq)
+    def _restored(self, at: _At, event: e.ExchangeRestored) -> None:
+        self._add(tables.RESTORES, rows.RestoreRow(*at, event.is_rescue, event.last_event_seq))
+
+
+def _event_row(
+    at: _At,
+    event: e.OrderFields,
+    changed_qty: int = 0,
+    orig_cl_ord_id: str = "",
+    reason: int = 0,
+    cause: str = "",
+    terms: str = "",
+) -> rows.OrderEventRow:
+    """The nodes have checked all fields of an accepted order, except for its client order ID."""
+    return rows.OrderEventRow(
+        *at,
+        event.order_id,
+        event.kind,
+        event.account,
+        event.symbol,
+        storable(event.cl_ord_id),
+        event.side,
+        event.order_type,
+        event.time_in_force,
+        event.quantity,
+        event.price,
+        event.cum_qty,
+        event.leaves_qty,
+        event.cum_value,
+        event.ord_status,
+        changed_qty,
+        orig_cl_ord_id,
+        reason,
+        cause,
+        terms,
+    )
+
+
+def _order_row(order: _Order, latest: rows.OrderEventRow) -> rows.OrderRow:
+    """In the row of an earlier order, an empty `cl_ord_id`, `reason` or `terms` keeps the stored
+    value (ORDER_CHANGES)."""
+    entered = order.entered
+    origin = order.origin
+    return rows.OrderRow(
+        order_id=latest.order_id,
+        day=entered.day,
+        event_seq=entered.event_seq,
+        time_ns=entered.time_ns,
+        session=order.session,
+        firm=order.firm,
+        account=order.account,
+        symbol=order.symbol,
+        first_cl_ord_id=order.first_cl_ord_id,
+        gateway=origin.gateway,
+        source_address=origin.source_address,
+        user_name=origin.user_name,
+        capacity=origin.capacity,
+        parties=origin.parties,
+        is_whole=int(order.is_whole),
+        cl_ord_id=order.cl_ord_id or "",
+        side=latest.side,
+        order_type=latest.order_type,
+        time_in_force=latest.time_in_force,
+        quantity=latest.quantity,
+        price=latest.price,
+        cum_qty=latest.cum_qty,
+        leaves_qty=latest.leaves_qty,
+        cum_value=latest.cum_value,
+        ord_status=latest.ord_status,
+        reason=order.reason,
+        terms=order.terms,
+        last_event_seq=latest.event_seq,
+        last_time_ns=latest.time_ns,
+    )
+
+
+def _trade_row(first: rows.ExecutionRow, second: rows.ExecutionRow) -> rows.TradeRow:
+    buy, sell = (second, first) if second.side == BUY else (first, second)
+    if buy.liquidity in REMOVING:
+        aggressor_side = int(BUY)
+    elif sell.liquidity in REMOVING:
+        aggressor_side = int(SELL)
+    else:  # in an auction, neither side has taken liquidity
+        aggressor_side = 0
+    return rows.TradeRow(
+        match_number=second.match_number,
+        day=second.day,
+        event_seq=first.event_seq,
+        time_ns=second.time_ns,
+        symbol=second.symbol,
+        quantity=second.quantity,
+        price=second.price,
+        aggressor_side=aggressor_side,
+        buy_event_seq=buy.event_seq,
+        buy_order_id=buy.order_id,
+        buy_account=buy.account,
+        sell_event_seq=sell.event_seq,
+        sell_order_id=sell.order_id,
+        sell_account=sell.account,
+    )
+
+
+def _route_of_fill(
+    at: _At, event: e.OrderExecutedAway | e.ExecutionBusted, exec_id: str
+) -> rows.RouteRow:
+    return rows.RouteRow(
+        *at,
+        kind=event.kind,
+        child_id=event.child_id,
+        venue=event.venue,
+        order_id=event.order_id,
+        symbol=event.symbol,
+        quantity=event.last_qty,
+        price=event.last_price,
+        exec_id=exec_id,
+    )
 
 
 def bust_marks(match_number: int, *, is_busted: bool) -> list[tuple[str, Row]]:
@@ -674,47 +1092,76 @@ def _attributes_of_request(memo: bytes) -> str:
 
 
 def _safe(*row: int | str) -> Row:
-    """For rare rows, whose values may have passed no rule."""
+    """The values as both databases can store and index them."""
     return tuple(storable(each) if isinstance(each, str) else clamped(int(each)) for each in row)
 
 
-def _named(event: Event) -> Any:
-    """Unlike `decode`, this drops the fields that a later release has added."""
-    kind = EVENT_TYPES[event[0]].tuple_class
-    return kind(*event[: len(kind._fields)])
+_Event = TypeVar("_Event", bound=EventRecord)
+_Handler: TypeAlias = Callable[[Mapper, _At, Event], None]
 
 
-_OTHERS: Final[dict[int, Callable[[Mapper, Row, Any], None]]] = {
-    EventKind.ORDER_REJECTED: Mapper._rejected,
-    EventKind.CANCEL_REJECTED: Mapper._cancel_rejected,
-    EventKind.LIQUIDATION_ORDERED: Mapper._liquidation_ordered,
-    EventKind.TRADE_BUSTED: Mapper._trade_busted,
-    EventKind.INSTRUMENT_DAY_ENDED: Mapper._instrument_day_ended,
-    EventKind.ACCOUNT_BOOKED: Mapper._booked,
-    EventKind.CASH_ADJUSTED: Mapper._cash_adjusted,
-    EventKind.CORPORATE_ACTION_APPLIED: Mapper._action_applied,
-    EventKind.DIVIDEND_CORRECTED: Mapper._dividend_corrected,
-    EventKind.SHARES_CONVERTED: Mapper._shares_converted,
-    EventKind.BALANCES_STATED: Mapper._balances_stated,
-    EventKind.STATEMENT_ENDED: Mapper._statement_ended,
-    EventKind.SHARES_ALLOCATED: Mapper._shares_allocated,
-    EventKind.CLEARING_NOTED: Mapper._clearing_noted,
-    EventKind.ACCOUNTS_DEFINED: Mapper._accounts_defined,
-    EventKind.SESSIONS_DEFINED: Mapper._sessions_defined,
-    EventKind.MANDATES_STARTED: Mapper._mandates_changed,
-    EventKind.MANDATES_ENDED: Mapper._mandates_changed,
-    EventKind.SESSION_OPENED: Mapper._session_opened,
-    EventKind.MARK_RULES_SET: Mapper._mark_rules_set,
-    EventKind.CLOSING_PRICES_STATED: Mapper._closing_prices_stated,
-    EventKind.IDENTIFIERS_SET: Mapper._identifiers_set,
-    EventKind.TRADING_ACTION: Mapper._trading_action,
-    EventKind.AUCTION_INDICATED: Mapper._auction_indicated,
-    EventKind.EXCHANGE_RESTORED: Mapper._restored,
-    EventKind.TRADE_DATE_STARTED: Mapper._date_started,
-    EventKind.ORDER_ROUTED: Mapper._routed,
-    EventKind.CHILD_RECALLED: Mapper._recalled,
-    EventKind.CHILD_ENDED: Mapper._child_ended,
-    EventKind.VENUE_REPORT_REFUSED: Mapper._report_refused,
-}
-KINDS: Final = frozenset(map(int, (*_PLACES, *_OTHERS)))
+def _on(
+    event_class: Callable[..., _Event], method: Callable[[Mapper, _At, _Event], object]
+) -> tuple[int, _Handler]:
+    """An entry of the table of handlers, whose method mypy checks against the class."""
+
+    def handle(mapper: Mapper, at: _At, event: Event) -> None:
+        method(mapper, at, read_known(event_class, event))
+
+    return kind_of(event_class), handle
+
+
+_OF_ORDERS: Final = dict(
+    [
+        _on(e.OrderAccepted, Mapper._accepted),
+        _on(e.OrderExecuted, Mapper._executed),
+        _on(e.OrderExecutedAway, Mapper._executed_away),
+        _on(e.OrderCanceled, Mapper._canceled),
+        _on(e.OrderReplaced, Mapper._replaced),
+        _on(e.ExecutionBusted, Mapper._busted),
+        _on(e.OrderReduced, Mapper._reduced),
+        _on(e.OrderModified, Mapper._modified),
+        _on(e.OrderTriggered, Mapper._restate),
+        _on(e.OrderActivated, Mapper._restate),
+        _on(e.OrderAdjusted, Mapper._adjusted),
+        _on(e.OrderRestated, Mapper._restated),
+        _on(OrderDelayed, Mapper._restate),
+        _on(OrderReleased, Mapper._restate),
+    ]
+)
+_HANDLERS: Final = _OF_ORDERS | dict(
+    [
+        _on(e.OrderRejected, Mapper._rejected),
+        _on(e.CancelRejected, Mapper._cancel_rejected),
+        _on(e.LiquidationOrdered, Mapper._liquidation_ordered),
+        _on(e.TradeBusted, Mapper._trade_busted),
+        _on(e.InstrumentDayEnded, Mapper._instrument_day_ended),
+        _on(e.AccountBooked, Mapper._booked),
+        _on(e.CashAdjusted, Mapper._cash_adjusted),
+        _on(e.CorporateActionApplied, Mapper._action_applied),
+        _on(e.DividendCorrected, Mapper._dividend_corrected),
+        _on(e.SharesConverted, Mapper._shares_converted),
+        _on(e.BalancesStated, Mapper._balances_stated),
+        _on(e.StatementEnded, Mapper._statement_ended),
+        _on(e.SharesAllocated, Mapper._shares_allocated),
+        _on(e.ClearingNoted, Mapper._clearing_noted),
+        _on(e.AccountsDefined, Mapper._accounts_defined),
+        _on(e.SessionsDefined, Mapper._sessions_defined),
+        _on(e.MandatesStarted, Mapper._mandates_started),
+        _on(e.MandatesEnded, Mapper._mandates_ended),
+        _on(e.SessionOpened, Mapper._session_opened),
+        _on(MarkRulesSet, Mapper._mark_rules_set),
+        _on(ClosingPricesStated, Mapper._closing_prices_stated),
+        _on(e.IdentifiersSet, Mapper._identifiers_set),
+        _on(e.TradingAction, Mapper._trading_action),
+        _on(e.AuctionIndicated, Mapper._auction_indicated),
+        _on(e.ExchangeRestored, Mapper._restored),
+        _on(e.TradeDateStarted, Mapper._date_started),
+        _on(OrderRouted, Mapper._routed),
+        _on(ChildRecalled, Mapper._recalled),
+        _on(ChildEnded, Mapper._child_ended),
+        _on(VenueReportRefused, Mapper._report_refused),
+    ]
+)
+KINDS: Final = frozenset(_HANDLERS)
 """The events that the store reads."""

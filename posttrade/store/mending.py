@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from datetime import UTC
 
 from replicated_exchange.oms.calendar import Calendar
-from replicated_exchange.oms.events import Event
+from replicated_exchange.oms.events import OrderListed
 from replicated_exchange.posttrade.missed_events import Missed
 from replicated_exchange.posttrade.store import schema as tables
 from replicated_exchange.posttrade.store.database import Database
@@ -26,11 +26,11 @@ def unmended(database: Database) -> Missed | None:
     return None if row is None else Missed(*row)
 
 
-def note_open(database: Database, gap: Missed, listed: Sequence[Event]) -> None:
+def note_open(database: Database, gap: Missed, listed: Sequence[OrderListed]) -> None:
     """Take orders that the nodes list as open, as their state at the end of the gap."""
     mapper = Mapper(Calendar(UTC), memory_in(database, Carry()), {})
     rows = [mapper.listed(gap.event_seq, gap.to_ns, order) for order in listed]
-    for day in sorted({row[1] for row in rows}):
+    for day in sorted({row.day for row in rows}):
         database.add_day(day)
     is_untouched = "orders.last_event_seq < excluded.last_event_seq"
     database.merge(tables.ORDERS, rows, f"{ORDER_CHANGES} WHERE {is_untouched}")

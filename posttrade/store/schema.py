@@ -1,5 +1,5 @@
 """The tables of the store, which are the same in SQLite and PostgreSQL. See
-docs/records/store.md.
+docs/records/store.md. rows.py has the columns of the tables that the events fill.
 
 All numbers have 64 bits, and no column is NULL. Every row names the event that made it, so the
 rows of events that a restore has lost can be found again.
@@ -11,6 +11,8 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass, replace
 from enum import StrEnum
 from typing import Final
+
+from replicated_exchange.posttrade.store import rows
 
 
 class Dialect(StrEnum):
@@ -48,28 +50,38 @@ class Table:
         return ", ".join((*self.key, "day") if adds_day else self.key)
 
 
-def _table(name: str, columns: str, key: str, *indexes: str, is_daily: bool = False) -> Table:
-    return Table(name, tuple(columns.split()), tuple(key.split()), indexes, is_daily)
+def _table(
+    name: str, columns: tuple[str, ...], key: str, *indexes: str, is_daily: bool = False
+) -> Table:
+    return Table(name, columns, tuple(key.split()), indexes, is_daily)
 
 
 STORE: Final = _table(
     "store",
-    "version exchange_id time_zone shard epoch event_seq time_ns first_event_seq first_time_ns "
-    "carry",
+    (
+        "version",
+        "exchange_id",
+        "time_zone",
+        "shard",
+        "epoch",
+        "event_seq",
+        "time_ns",
+        "first_event_seq",
+        "first_time_ns",
+        "carry",
+    ),
     "version",
 )
-DAYS: Final = _table("days", "day event_seq time_ns", "day")
-ORDER_DAYS: Final = _table("order_days", "day event_seq first_order_id", "day")
-EPOCHS: Final = _table("epochs", "event_seq epoch event_seq_before", "event_seq")
+DAYS: Final = _table("days", rows.DayRow._fields, "day")
+ORDER_DAYS: Final = _table("order_days", rows.OrderDayRow._fields, "day")
+EPOCHS: Final = _table("epochs", ("event_seq", "epoch", "event_seq_before"), "event_seq")
 ORDER_STATE: Final = (
     "cl_ord_id side order_type time_in_force quantity price cum_qty leaves_qty cum_value ord_status"
 )
 """The columns of an order that each of its events states again."""
 ORDERS: Final = _table(
     "orders",
-    "order_id day event_seq time_ns session firm account symbol first_cl_ord_id gateway "
-    "source_address user_name capacity parties is_whole "
-    f"{ORDER_STATE} reason terms last_event_seq last_time_ns",
+    rows.OrderRow._fields,
     "order_id",
     "day, account",
     "day, first_cl_ord_id",
@@ -77,8 +89,7 @@ ORDERS: Final = _table(
 )
 ORDER_EVENTS: Final = _table(
     "order_events",
-    f"event_seq day time_ns order_id kind account symbol {ORDER_STATE} "
-    "changed_qty orig_cl_ord_id reason detail terms",
+    rows.OrderEventRow._fields,
     "event_seq",
     "order_id",
     "cl_ord_id WHERE kind = 4",
@@ -86,100 +97,81 @@ ORDER_EVENTS: Final = _table(
 )
 CANCEL_REJECTS: Final = _table(
     "cancel_rejects",
-    "event_seq day time_ns order_id session account symbol cl_ord_id orig_cl_ord_id response_to "
-    "reason detail",
+    rows.CancelRejectRow._fields,
     "event_seq",
     "day, account",
     is_daily=True,
 )
 EXECUTIONS: Final = _table(
     "executions",
-    "event_seq day time_ns match_number order_id session firm account symbol cl_ord_id side "
-    "quantity price liquidity fee is_busted venue",
+    rows.ExecutionRow._fields,
     "event_seq",
     "day, account",
     is_daily=True,
 )
 TRADES: Final = _table(
     "trades",
-    "match_number day event_seq time_ns symbol quantity price aggressor_side buy_event_seq "
-    "buy_order_id buy_account sell_event_seq sell_order_id sell_account is_busted",
+    rows.TradeRow._fields,
     "match_number",
     "day, symbol",
     is_daily=True,
 )
 BUSTS: Final = _table(
     "busts",
-    "event_seq day time_ns match_number execution_seq order_id session account symbol cl_ord_id "
-    "side quantity price fee bust_reason",
+    rows.BustRow._fields,
     "event_seq",
     "account, day",
     "match_number",
 )
 BOOKINGS: Final = _table(
     "bookings",
-    "event_seq day time_ns number account reason amount symbol quantity cost cash position "
-    "reference note",
+    rows.BookingRow._fields,
     "event_seq",
     "account, day",
 )
 BALANCES: Final = _table(
     "balances",
-    "event_seq day time_ns account occasion cash market_value equity",
+    rows.BalanceRow._fields,
     "account event_seq",
     "day",
 )
 POSITIONS: Final = _table(
     "positions",
-    "event_seq day account symbol quantity cost mark",
+    rows.PositionRow._fields,
     "account event_seq symbol",
     "day",
 )
 INSTRUMENT_DAYS: Final = _table(
     "instrument_days",
-    "event_seq day time_ns symbol open_price high_price low_price close_price volume value "
-    "trade_count",
+    rows.InstrumentDayRow._fields,
     "event_seq",
     "symbol, day",
     "day",
 )
 CORPORATE_ACTIONS: Final = _table(
     "corporate_actions",
-    "event_seq day time_ns symbol action into_symbol new_shares old_shares cash_per_share "
-    "price_before price_after paid",
+    rows.CorporateActionRow._fields,
     "event_seq",
 )
-ACCOUNT_HISTORY: Final = _table(
-    "account_history", "event_seq day time_ns account firm account_type", "account event_seq"
-)
-LOGONS: Final = _table(
-    "logons", "event_seq day time_ns session gateway source_address", "session event_seq"
-)
-RESTORES: Final = _table("restores", "event_seq day time_ns is_rescue last_event_seq", "event_seq")
-SESSIONS: Final = _table("sessions", "event_seq day time_ns session account", "session event_seq")
-MARK_RULES: Final = _table("mark_rules", "event_seq day time_ns min_value", "event_seq")
-CODES: Final = _table("codes", "field code name", "field code")
-CLOSES: Final = _table("closes", "event_seq day time_ns trading_date number accounts", "event_seq")
-NOTES: Final = _table(
-    "notes", "event_seq day time_ns subject operator account asset amount content", "event_seq"
-)
+ACCOUNT_HISTORY: Final = _table("account_history", rows.AccountRow._fields, "account event_seq")
+LOGONS: Final = _table("logons", rows.LogonRow._fields, "session event_seq")
+RESTORES: Final = _table("restores", rows.RestoreRow._fields, "event_seq")
+SESSIONS: Final = _table("sessions", rows.SessionRow._fields, "session event_seq")
+MARK_RULES: Final = _table("mark_rules", rows.MarkRulesRow._fields, "event_seq")
+CODES: Final = _table("codes", ("field", "code", "name"), "field code")
+CLOSES: Final = _table("closes", rows.CloseRow._fields, "event_seq")
+NOTES: Final = _table("notes", rows.NoteRow._fields, "event_seq")
 IDENTIFIERS: Final = _table(
     "identifiers",
-    "event_seq day time_ns from_date scope name field setting",
+    rows.IdentifierRow._fields,
     "event_seq scope name field",
 )
-ORDER_ATTRIBUTES: Final = _table(
-    "order_attributes", "event_seq day time_ns restrictions origination attributes", "event_seq"
-)
-PHASES: Final = _table(
-    "phases", "event_seq day time_ns symbol trading_state", "event_seq", "symbol, event_seq"
-)
-INDICATIONS: Final = _table(
-    "indications", "event_seq day time_ns symbol trading_state quantity price", "event_seq"
-)
+ORDER_ATTRIBUTES: Final = _table("order_attributes", rows.OrderAttributesRow._fields, "event_seq")
+PHASES: Final = _table("phases", rows.PhaseRow._fields, "event_seq", "symbol, event_seq")
+INDICATIONS: Final = _table("indications", rows.IndicationRow._fields, "event_seq")
 ROUTES: Final = _table(
     "routes",
-    "event_seq day time_ns kind child_id venue order_id symbol quantity price exec_id detail",
+    rows.RouteRow._fields,
     "event_seq",
     "child_id",
     "order_id",
@@ -187,25 +179,19 @@ ROUTES: Final = _table(
 )
 ALLOCATIONS: Final = _table(
     "allocations",
-    "event_seq day time_ns account name symbol is_reversal quantity value",
+    rows.AllocationRow._fields,
     "event_seq",
 )
-GAPS: Final = _table("gaps", "event_seq first_event_seq from_ns to_ns is_mended", "event_seq")
+GAPS: Final = _table(
+    "gaps", ("event_seq", "first_event_seq", "from_ns", "to_ns", "is_mended"), "event_seq"
+)
 """No version requires it, so the previous release can still open a store that has it."""
-ZONES: Final = _table("zones", "number since_ns first_date time_zone", "number")
+ZONES: Final = _table("zones", ("number", "since_ns", "first_date", "time_zone"), "number")
 """The ZoneChanges of oms/calendar.py. Like `gaps`, it belongs to no version."""
-CLOSING_PRICES: Final = _table(
-    "closing_prices", "event_seq day time_ns symbol price", "symbol event_seq"
-)
-REQUEST_PARTIES: Final = _table(
-    "request_parties", "event_seq day time_ns session parties attributes", "event_seq"
-)
-MOVED_CASH: Final = _table(
-    "moved_cash", "event_seq day time_ns account amount", "account event_seq"
-)
-MANDATES: Final = _table(
-    "mandates", "event_seq day time_ns session account is_active", "session account event_seq"
-)
+CLOSING_PRICES: Final = _table("closing_prices", rows.ClosingPriceRow._fields, "symbol event_seq")
+REQUEST_PARTIES: Final = _table("request_parties", rows.RequestPartiesRow._fields, "event_seq")
+MOVED_CASH: Final = _table("moved_cash", rows.MovedCashRow._fields, "account event_seq")
+MANDATES: Final = _table("mandates", rows.MandateRow._fields, "session account event_seq")
 OF_NO_VERSION: Final = (GAPS, ZONES, CLOSING_PRICES, REQUEST_PARTIES, MOVED_CASH, MANDATES)
 UNKNOWN_STATUS: Final = -1
 """The `ord_status` of an order that has ended in a gap."""

@@ -78,8 +78,9 @@ class StoreSource:
         writer.expect_exchange(self._nodes.cluster_id)
         if isinstance(writer, DatingWriter):
             writer.zone_changes = await changes_at(self._nodes)
-        if writer.last_event is not None:
-            await self._compare(*writer.last_event)
+        if (last_stored := writer.last_event) is not None:
+            event_seq, time_ns = last_stored
+            await self._compare(event_seq, time_ns)
         writer.lacks_start = False
         is_empty, start = after is None, after or Position()
         for cursor in (start, None):

@@ -5,35 +5,46 @@ from __future__ import annotations
 from typing import Final
 
 from replicated_exchange.matching.types import BUY
-from replicated_exchange.oms.events import Event, EventKind
+from replicated_exchange.oms.events import (
+    BookAdded,
+    BookDeleted,
+    BookExecuted,
+    BookReduced,
+    BookReplaced,
+)
 from replicated_exchange.posttrade.surveillance.memory import Memory
 
 _BUY: Final = int(BUY)
 
 
-def _added(memory: Memory, event_seq: int, event: Event) -> None:
-    if (book := memory.books.get(event[2])) is not None and event[6]:
-        key = event[6] if event[4] == _BUY else -event[6]
-        memory.displayed[event[3]] = book, key, event[5]
-        book.change(event_seq, memory.time_ns, key, event[5])
+def added(memory: Memory, event_seq: int, event: BookAdded) -> None:
+    if (book := memory.books.get(event.stock_locate)) is not None and event.price:
+        key = event.price if event.side == _BUY else -event.price
+        memory.displayed[event.order_reference_number] = book, key, event.quantity
+        book.change(event_seq, memory.time_ns, key, event.quantity)
 
 
-def _deleted(memory: Memory, event_seq: int, event: Event) -> None:
-    if (found := memory.displayed.pop(event[3], None)) is not None:
-        found[0].change(event_seq, memory.time_ns, found[1], -found[2])
-
-
-def _reduced(memory: Memory, event_seq: int, event: Event) -> None:
-    take(memory, event_seq, event[3], event[4])
-
-
-def _replaced(memory: Memory, event_seq: int, event: Event) -> None:
-    if (found := memory.displayed.pop(event[3], None)) is not None:
+def deleted(memory: Memory, event_seq: int, event: BookDeleted) -> None:
+    if (found := memory.displayed.pop(event.order_reference_number, None)) is not None:
         book, key, shares = found
         book.change(event_seq, memory.time_ns, key, -shares)
-        key = event[6] if key > 0 else -event[6]
-        memory.displayed[event[4]] = book, key, event[5]
-        book.change(event_seq, memory.time_ns, key, event[5])
+
+
+def reduced(memory: Memory, event_seq: int, event: BookReduced) -> None:
+    take(memory, event_seq, event.order_reference_number, event.canceled_qty)
+
+
+def executed(memory: Memory, event_seq: int, event: BookExecuted) -> None:
+    take(memory, event_seq, event.order_reference_number, event.quantity)
+
+
+def replaced(memory: Memory, event_seq: int, event: BookReplaced) -> None:
+    if (found := memory.displayed.pop(event.original_reference_number, None)) is not None:
+        book, old_key, shares = found
+        book.change(event_seq, memory.time_ns, old_key, -shares)
+        key = event.price if old_key > 0 else -event.price  # the event does not repeat the side
+        memory.displayed[event.new_reference_number] = book, key, event.quantity
+        book.change(event_seq, memory.time_ns, key, event.quantity)
 
 
 def take(memory: Memory, event_seq: int, number: int, quantity: int) -> None:
@@ -45,12 +56,3 @@ def take(memory: Memory, event_seq: int, number: int, quantity: int) -> None:
             displayed[number] = book, key, shares - quantity
         else:
             del displayed[number]
-
-
-HANDLERS: Final = {
-    int(EventKind.BOOK_ADDED): _added,
-    int(EventKind.BOOK_DELETED): _deleted,
-    int(EventKind.BOOK_REDUCED): _reduced,
-    int(EventKind.BOOK_EXECUTED): _reduced,
-    int(EventKind.BOOK_REPLACED): _replaced,
-}

@@ -1,7 +1,6 @@
 """Turns events into facts, and hands them to the judge. Pure.
 
-The handlers read events by index, because they run for every order (docs/reference/event-types.md
-has the fields). The alerts depend on the events alone, and not on how they are divided among calls.
+The alerts depend on the events alone, and not on how they are divided among calls.
 
 The compiled core takes the frequent ones among packed events, and makes the same changes in the
 same memory (native/src/surveillance/surveillance.h). This file is its reference.
@@ -13,7 +12,7 @@ from array import array
 from collections.abc import Callable, Iterable
 from functools import lru_cache, partial
 from types import MethodType
-from typing import Final
+from typing import Final, NamedTuple, TypeAlias, TypeVar
 
 from replicated_exchange import native
 from replicated_exchange.matching.types import BUY, STOPS, TimeInForce
@@ -21,11 +20,21 @@ from replicated_exchange.native.events import NumberedEvents
 from replicated_exchange.oms import events as e
 from replicated_exchange.oms.accounts.limits import Status
 from replicated_exchange.oms.attribution import attribution_of
-from replicated_exchange.oms.events import CancelReason, Event, EventKind, Liquidity, TradingState
+from replicated_exchange.oms.events import (
+    CancelReason,
+    Event,
+    Liquidity,
+    OrderFields,
+    TradingState,
+)
 from replicated_exchange.oms.events.codes import IN_MIDPOINT_BOOK, REMOVING
+from replicated_exchange.oms.events.kyc import KycFindingReported
+from replicated_exchange.oms.events.partitions import TurnoverStated
 from replicated_exchange.oms.linked_orders import Link
 from replicated_exchange.oms.state.trading_state import AUCTIONS
 from replicated_exchange.oms.terms import Instruction, as_terms
+from replicated_exchange.oms.wire import EventRecord
+from replicated_exchange.posttrade.event_fields import kind_of, read_known
 from replicated_exchange.posttrade.surveillance import counterparties, displayed, facts, payments
 from replicated_exchange.posttrade.surveillance.alerts import Alert, Step, side_name
 from replicated_exchange.posttrade.surveillance.books import Book
@@ -89,19 +98,28 @@ _OUCH: Final = ord("O")
 """The start of a memo that has its capacity in the first four bytes, and differs after them."""
 
 
+class _Side(NamedTuple):
+    """One execution of a trade. It has an `order` if that has rested recently."""
+
+    event: e.OrderExecuted
+    activity: Activity | None
+    order: Placed | None
+
+
 class Monitor:
     """`memory` is all of its state. `take` appends to `alerts`, and the number, time and fields of
     each SurveillanceNoted to `notes`. The caller empties both."""
 
     def __init__(self, memory: Memory | None = None, limits: Limits = Limits()) -> None:  # noqa: B008
         self.memory = memory or Memory()
-        self._judge, self._instrument = Judge(self.memory), self.memory.instrument
+        self._judge = Judge(self.memory)
+        self._instrument = self.memory.instrument
         self.alerts = self._judge.alerts
         self.notes: list[tuple[int, int, str, str, str, str]] = []
         self._limits = limits
         self._handlers: dict[int, Callable[[int, Event], None]] = {
-            kind: getattr(self, name) for kind, name in _HANDLERS.items()
-        } | {kind: MethodType(each, self.memory) for kind, each in displayed.HANDLERS.items()}
+            kind: MethodType(handler, self) for kind, handler in _HANDLERS.items()
+        }
         if native.IS_COMPILED:
             self._take_in_core = partial(native.core.watch, self._judge, limits.events_per_cut)
         self.use(self.memory.settings)
@@ -155,7 +173,7 @@ class Monitor:
     def _count(
         self,
         event_seq: int,
-        event: Event,
+        event: OrderFields,
         what: str,
         instrument: Instrument,
         activity: Activity | None,
@@ -176,46 +194,59 @@ class Monitor:
             activity.burst = self._step(event_seq, event, what)
             memory.bursts.append(activity)
 
-    def _step(self, event_seq: int, event: Event, what: str, note: str = "") -> Step:
-        order = event[4], event[3], side_name(event[6] == _BUY), event[9], event[10]
-        return Step(event_seq, self.memory.time_ns, what, *order, 0, note)
+    def _step(self, event_seq: int, event: OrderFields, what: str, note: str = "") -> Step:
+        return Step(
+            event_seq=event_seq,
+            time_ns=self.memory.time_ns,
+            what=what,
+            account=event.account,
+            order_id=event.order_id,
+            side=side_name(event.side == _BUY),
+            quantity=event.quantity,
+            price=event.price,
+            note=note,
+        )
 
     # ---- orders ----
 
-    def _accepted(self, event_seq: int, event: Event) -> None:
-        memory, instrument = self.memory, self._instrument(event[5])
-        memo = event[16] if len(event) > 16 else b""
-        activity = self._activity(event_seq, instrument, event[4], memo)
+    def _accepted(self, event_seq: int, event: e.OrderAccepted) -> None:
+        memory = self.memory
+        instrument = self._instrument(event.symbol)
+        memo = event.memo
+        activity = self._activity(event_seq, instrument, event.account, memo)
         self._count(event_seq, event, "placed", instrument, activity)
         is_own = False
         if memo:
             is_own, is_for_a_client, client = _attribution(memo[:4] if memo[0] == _OUCH else memo)
             if client:
-                memory.clients[event[3]] = client
+                memory.clients[event.order_id] = client
             if is_for_a_client:
-                key = memory.firms.get(event[4], event[4]), event[5]
+                key = memory.firms.get(event.account, event.account), event.symbol
                 if key in memory.desks:
                     step = self._step(event_seq, event, "placed", "for a client")
                     self._judge.take_client_order(key, step, instrument)
-        memory.incoming, memory.evicted = (event[3], activity, is_own), None
+        memory.incoming = event.order_id, activity, is_own
+        memory.evicted = None
         if activity is None:
             return
-        if event[8] in _RESTING:
-            shown = _displayed(event[12], *event[17:]) if len(event) > 17 else event[12]
-            self._place(event_seq, event, instrument, activity, shown, is_own)
-        if not instrument.is_trading or event[8] in _FOR_AUCTIONS:
+        if event.time_in_force in _RESTING:
+            self._place(event_seq, event, instrument, activity, _displayed(event), is_own)
+        if not instrument.is_trading or event.time_in_force in _FOR_AUCTIONS:
             self._call(event_seq, event, activity.party)
 
     def _place(
         self,
         event_seq: int,
-        event: Event,
+        event: OrderFields,
         instrument: Instrument,
         activity: Activity,
         shown: int,
         is_own: bool,
     ) -> None:
-        memory, order_id, is_buy, price = self.memory, event[3], event[6] == _BUY, event[10]
+        memory = self.memory
+        order_id = event.order_id
+        is_buy = event.side == _BUY
+        price = event.price
         if order_id in memory.orders:
             memory.drop_order(memory.orders[order_id])
         keys = instrument.book.keys[is_buy]
@@ -223,27 +254,28 @@ class Monitor:
         memory.orders[order_id] = activity.resting[order_id] = Placed(
             activity,
             order_id,
-            event[4],
+            event.account,
             event_seq,
             memory.time_ns,
             is_buy,
             price,
-            shown,
-            shown,
-            is_own,
-            improves,
+            size=shown,
+            shown=shown,
+            is_own=is_own,
+            improves=improves,
         )
         activity.shown[is_buy] += shown
         if shown and activity.fills and activity.fills[-1].is_buy != is_buy:
             self._judge.take_layer(instrument, activity)
 
-    def _canceled(self, event_seq: int, event: Event) -> None:
+    def _canceled(self, event_seq: int, event: e.OrderCanceled) -> None:
         memory = self.memory
-        order, means = memory.orders.get(event[3]), _MEANS.get(event[18])
+        order = memory.orders.get(event.order_id)
+        means = _MEANS.get(event.reason)
         if means == facts.CANCEL:
             self._count_change(event_seq, event, "canceled", order)
         elif means == facts.SELF_TRADE:
-            means = self._prevention(event[19] if len(event) > 19 else (), order)
+            means = self._prevention(event.prevented, order)
         elif means is None:
             means = self._means_of(event)
         if order is not None:
@@ -251,70 +283,76 @@ class Monitor:
                 self._pull(event_seq, order, 0, means)
             memory.drop_order(order)
         if memory.clients:
-            memory.clients.pop(event[3], None)
-        if event[3] in memory.called:
+            memory.clients.pop(event.order_id, None)
+        if event.order_id in memory.called:
             self._withdraw(event_seq, event, means)
 
-    def _means_of(self, event: Event) -> str | None:
-        if event[18] == CancelReason.EXPIRED and event[8] == TimeInForce.GTD:
+    def _means_of(self, event: e.OrderCanceled) -> str | None:
+        if event.reason == CancelReason.EXPIRED and event.time_in_force == TimeInForce.GTD:
             return "expiry"
-        return self.memory.halt_means if event[18] == CancelReason.HALTED_BY_STATUS else None
+        return self.memory.halt_means if event.reason == CancelReason.HALTED_BY_STATUS else None
 
-    def _status_set(self, event_seq: int, event: Event) -> None:
+    def _status_set(self, event_seq: int, event: e.StatusSet) -> None:
         """A halt that comes with a trade is that of a quote protection or of a limit."""
-        memory, status = self.memory, e.StatusSet(*event[:8])
-        if status.status == Status.HALTED and not status.owner:
+        memory = self.memory
+        if event.status == Status.HALTED and not event.owner:  # the sessions get copies
             by_trade = "protection or limit" if memory.traded_ns == memory.time_ns else None
-            memory.halt_means = "kill switch" if status.by_firm else by_trade
+            memory.halt_means = "kill switch" if event.by_firm else by_trade
 
     def _prevention(self, prevented: tuple[int, ...], order: Placed | None) -> str | None:
         """The means of a resting order. The incoming one loses shares that nobody has seen."""
-        if order is None or not prevented or prevented[2] in REMOVING:
+        if order is None or not prevented:
+            return None
+        _, _, liquidity, *_ = prevented
+        if liquidity in REMOVING:
             return None
         self.memory.evicted = order
         return facts.SELF_TRADE
 
-    def _reduced(self, event_seq: int, event: Event) -> None:
-        order = self.memory.orders.get(event[3])
+    def _reduced(self, event_seq: int, event: e.OrderReduced | e.OrderModified) -> None:
+        order = self.memory.orders.get(event.order_id)
         means: str | None = facts.REDUCTION
-        if event[0] == EventKind.ORDER_REDUCED and (prevented := e.OrderReduced(*event).prevented):
-            means = self._prevention(prevented, order)
+        if isinstance(event, e.OrderReduced) and event.prevented:
+            means = self._prevention(event.prevented, order)
         else:
             self._count_change(event_seq, event, "canceled", order)
-        if order is not None and event[12] < order.shown:
+        if order is not None and event.leaves_qty < order.shown:
             if means is None:
-                order.show_at_most(event[12])
+                order.show_at_most(event.leaves_qty)
             else:
-                self._pull(event_seq, order, event[12], means)
-        if event[3] in self.memory.called:
+                self._pull(event_seq, order, event.leaves_qty, means)
+        if event.order_id in self.memory.called:
             self._withdraw(event_seq, event, means)
 
-    def _replaced(self, event_seq: int, event: Event) -> None:
-        memory, leaves = self.memory, event[12]
-        order = memory.orders.get(event[3])
+    def _replaced(self, event_seq: int, event: e.OrderReplaced) -> None:
+        memory = self.memory
+        leaves = event.leaves_qty
+        order = memory.orders.get(event.order_id)
         activity = self._count_change(event_seq, event, "replaced", order)
         is_own = order is not None and order.is_own
-        memory.incoming, memory.evicted = (event[3], activity, is_own), None
-        if event[3] in memory.called:
+        memory.incoming = event.order_id, activity, is_own
+        memory.evicted = None
+        if event.order_id in memory.called:
             self._withdraw(event_seq, event, facts.REPLACE)
-        elif activity is not None and not self._instrument(event[5]).is_trading:
+        elif activity is not None and not self._instrument(event.symbol).is_trading:
             self._call(event_seq, event, activity.party)
         if order is not None:
-            if order.price == event[10] and 0 < leaves <= order.shown:
+            # With the same price and no further shares, the order stays where others have seen it.
+            if order.price == event.price and 0 < leaves <= order.shown:
                 if leaves < order.shown:
                     self._pull(event_seq, order, leaves, facts.REDUCTION)
                 return
             self._pull(event_seq, order, 0, facts.REPLACE)
             memory.drop_order(order)
-        if activity is not None and leaves and event[8] in _RESTING:
-            shown = _displayed(leaves, *event[18:]) if len(event) > 18 else leaves
-            self._place(event_seq, event, self._instrument(event[5]), activity, shown, is_own)
+        if activity is not None and leaves and event.time_in_force in _RESTING:
+            instrument = self._instrument(event.symbol)
+            self._place(event_seq, event, instrument, activity, _displayed(event), is_own)
 
     def _count_change(
-        self, event_seq: int, event: Event, what: str, order: Placed | None
+        self, event_seq: int, event: OrderFields, what: str, order: Placed | None
     ) -> Activity | None:
-        instrument = self._instrument(event[5])
-        activity = order.activity if order else self._activity(event_seq, instrument, event[4])
+        instrument = self._instrument(event.symbol)
+        activity = order.activity if order else self._activity(event_seq, instrument, event.account)
         self._count(event_seq, event, what, instrument, activity)
         return activity
 
@@ -340,22 +378,25 @@ class Monitor:
 
     # ---- auctions ----
 
-    def _call(self, event_seq: int, event: Event, party: str) -> None:
+    def _call(self, event_seq: int, event: OrderFields, party: str) -> None:
         """Remember an order for the next auction. Hidden shares move its indicative result too."""
-        if event[12] and event[7] not in STOPS:
-            step = self._step(event_seq, event, "placed")._replace(quantity=event[12])
-            self.memory.called[event[3]] = party, step
+        if event.leaves_qty and event.order_type not in STOPS:
+            step = self._step(event_seq, event, "placed")._replace(quantity=event.leaves_qty)
+            self.memory.called[event.order_id] = party, step
 
-    def _withdraw(self, event_seq: int, event: Event, means: str | None) -> None:
+    def _withdraw(self, event_seq: int, event: OrderFields, means: str | None) -> None:
         """An order of `called` has ended or changed. A changed one is entered again."""
-        memory, instrument = self.memory, self._instrument(event[5])
-        party, placed = memory.called.pop(event[3])
+        memory = self.memory
+        instrument = self._instrument(event.symbol)
+        party, placed = memory.called.pop(event.order_id)
         activity = instrument.activities.get(party)
         if activity is not None and means is not None and instrument.is_calling:
             what, note = ("replaced", "") if means == facts.REPLACE else ("canceled", means)
-            removed = Step(event_seq, memory.time_ns, what, *placed[3:-1], note)
+            removed = placed._replace(
+                event_seq=event_seq, time_ns=memory.time_ns, what=what, note=note
+            )
             activity.add_withdrawal(facts.Withdrawal(placed, removed, instrument.indicated))
-        if event[0] != EventKind.ORDER_CANCELED:
+        if not isinstance(event, e.OrderCanceled):
             self._call(event_seq, event, party)
 
     def _note_late(
@@ -367,55 +408,61 @@ class Monitor:
             activity.late_order = activity.late_order or placed
             activity.late_bought += shares if placed.side == "buy" else -shares
 
-    def _indicated(self, event_seq: int, event: Event) -> None:
-        self._instrument(event[3]).indicated = event[6]
+    def _indicated(self, event_seq: int, event: e.AuctionIndicated) -> None:
+        self._instrument(event.symbol).indicated = event.price
 
-    def _auction_ended(self, event_seq: int, event: Event) -> None:
-        ended = e.AuctionExecuted(*event[:8])
-        instrument = self._instrument(ended.symbol)
-        self._judge.end_auction(instrument, ended.quantity, ended.price)
-        instrument.is_calling, instrument.indicated = False, 0
-        if is_closing := ended.auction == TradingState.CLOSING_AUCTION:
-            instrument.closing_volume = ended.quantity
+    def _auction_ended(self, event_seq: int, event: e.AuctionExecuted) -> None:
+        instrument = self._instrument(event.symbol)
+        self._judge.end_auction(instrument, event.quantity, event.price)
+        instrument.is_calling = False
+        instrument.indicated = 0
+        if is_closing := event.auction == TradingState.CLOSING_AUCTION:
+            instrument.closing_volume = event.quantity
         for activity in instrument.activities.values():
             if is_closing:
                 activity.closing = activity.crossed or activity.closing
-            activity.crossed, activity.pulled = None, []
+            activity.crossed = None
+            activity.pulled = []
 
     # ---- executions ----
 
-    def _executed(self, event_seq: int, event: Event) -> None:
-        memory, instrument = self.memory, self._instrument(event[5])
-        account: str = event[4]
-        order_id, is_buy = event[3], event[6] == _BUY
-        quantity, price, match_number, liquidity = event[16:20]
+    def _executed(self, event_seq: int, plain: Event) -> None:
+        """It takes the plain event, because a checkpoint stores the first side of a trade so."""
+        event = read_known(e.OrderExecuted, plain)
+        memory = self.memory
+        instrument = self._instrument(event.symbol)
+        account = event.account
+        order_id = event.order_id
+        is_buy = event.side == _BUY
+        quantity = event.last_qty
+        price = event.last_price
+        liquidity = event.liquidity
         positions = instrument.positions
         positions[account] = positions.get(account, 0) + (quantity if is_buy else -quantity)
         if memory.purses and (purse := memory.purses.get(self._parties.get(account, account))):
             purse.traded += quantity * price
         if liquidity == _ADDED:
-            displayed.take(memory, event_seq, event[15], quantity)
+            displayed.take(memory, event_seq, event.order_reference_number, quantity)
 
         if (order := memory.orders.get(order_id)) is not None:
             activity: Activity | None = order.activity
             is_own = order.is_own
             order.executed += quantity
-            order.show_at_most(event[12])
-            if not event[12]:
+            order.show_at_most(event.leaves_qty)
+            if not event.leaves_qty:
                 memory.drop_order(order)
         elif memory.incoming[0] == order_id:
             _, activity, is_own = memory.incoming
         else:
-            activity, is_own = self._activity(event_seq, instrument, account), False
+            activity = self._activity(event_seq, instrument, account)
+            is_own = False
 
-        first, memory.first_side = memory.first_side, None
-        if first is not None and first[0][18] != match_number:
-            first = None
+        first = self._take_first_side(event.match_number)
         if activity is not None:
             activity.traded += quantity
             if liquidity not in _IN_AUCTION:
                 fill = self._fill(event_seq, event, instrument, activity, order, is_own)
-                against = first[2] if first else None
+                against = first.order if first else None
                 self._judge.take_fill(instrument, activity, fill, quantity, against)
                 if liquidity in _AT_MIDPOINT and activity.shown[not is_buy]:
                     self._judge.note_bait(instrument, activity, fill, None)
@@ -433,9 +480,19 @@ class Monitor:
                 if liquidity == Liquidity.CLOSING_AUCTION and order_id in memory.called:
                     self._note_late(instrument, activity, memory.called[order_id][1], quantity)
         if first is None:
-            memory.first_side = event, activity, order
+            memory.first_side = plain, activity, order
         else:
-            self._traded(event_seq, instrument, first, (event, activity))
+            self._traded(event_seq, instrument, first, _Side(event, activity, order))
+
+    def _take_first_side(self, match_number: int) -> _Side | None:
+        """The execution that has waited, unless it is of another trade."""
+        waiting = self.memory.first_side
+        if waiting is None:
+            return None
+        self.memory.first_side = None
+        plain, activity, order = waiting
+        event = read_known(e.OrderExecuted, plain)
+        return _Side(event, activity, order) if event.match_number == match_number else None
 
     def _co_owner(self, taker: Activity, account: str) -> Activity | None:
         """The other party whose order the taker has just removed. Orders of one self-trade group
@@ -448,173 +505,203 @@ class Monitor:
             order.activity if is_other and firms.get(account) == firms.get(order.account) else None
         )
 
-    def _traded(
-        self,
-        event_seq: int,
-        instrument: Instrument,
-        first: tuple[Event, Activity | None, Placed | None],
-        second: tuple[Event, Activity | None],
-    ) -> None:
+    def _traded(self, event_seq: int, instrument: Instrument, first: _Side, second: _Side) -> None:
         """Both sides of a trade are known. In continuous trading the second one is the taker."""
-        memory, (resting, maker, order), (event, taker) = self.memory, first, second
-        quantity, price, is_buy = event[16], event[17], event[6] == _BUY
+        memory = self.memory
+        resting, maker, order = first
+        event, taker, _ = second
+        quantity = event.last_qty
+        price = event.last_price
+        is_buy = event.side == _BUY
         instrument.book.note_trade(event_seq, memory.time_ns, price, quantity)
         if price != instrument.last_price and instrument.last_price:
             instrument.note_change(price - instrument.last_price)
         instrument.last_price = price
         instrument.volume += quantity
         memory.traded_ns = memory.time_ns
-        if is_continuous := event[19] not in _IN_AUCTION:
+        if is_continuous := event.liquidity not in _IN_AUCTION:
             instrument.continuous_volume += quantity
             instrument.traded_ns = memory.time_ns
         if maker is not None and taker is not None:
-            sides = (event, taker), (resting, maker)
-            (buy, buyer), (sale, seller) = sides if is_buy else sides[::-1]
-            first_buys, orders = buyer.party <= seller.party, (buy[4], buy[3], sale[4], sale[3])
-            trade = Trade(event_seq, memory.time_ns, first_buys, buy[16], buy[17], *orders)
+            buy, sale = (event, resting) if is_buy else (resting, event)
+            buyer, seller = (taker, maker) if is_buy else (maker, taker)
+            first_buys = buyer.party <= seller.party  # a pair has its parties in the order of names
+            trade = Trade(
+                event_seq,
+                memory.time_ns,
+                first_buys,
+                quantity=buy.last_qty,
+                price=buy.last_price,
+                buyer=buy.account,
+                buy_order_id=buy.order_id,
+                seller=sale.account,
+                sell_order_id=sale.order_id,
+            )
             parties = (buyer, seller) if first_buys else (seller, buyer)
             first_takes = is_buy == first_buys if is_continuous else None
             counterparties.take_trade(self._judge, instrument, trade, *parties, first_takes)
             if is_continuous and order is not None and order.improves and maker is not taker:
-                largest = max(resting[9], event[9])
+                largest = max(resting.quantity, event.quantity)
                 counterparties.take_match(self._judge, order, taker, quantity, largest)
         if is_continuous:
             instrument.sizes.append(quantity)
             del instrument.sizes[: -facts.USUAL_KEPT]
         if memory.clients or memory.called:
             for each in resting, event:
-                if not each[12]:
-                    memory.forget_order(each[3])
+                if not each.leaves_qty:
+                    memory.forget_order(each.order_id)
 
-    def _executed_away(self, event_seq: int, event: Event) -> None:
+    def _executed_away(self, event_seq: int, event: e.OrderExecutedAway) -> None:
         """The party has traded, but not in this book: no price, volume or counterparty counts."""
-        memory, instrument = self.memory, self._instrument(event[5])
-        account: str = event[4]
-        quantity: int = event[16]
-        shares = quantity if event[6] == _BUY else -quantity
+        memory = self.memory
+        instrument = self._instrument(event.symbol)
+        account = event.account
+        quantity = event.last_qty
+        shares = quantity if event.side == _BUY else -quantity
         instrument.positions[account] = instrument.positions.get(account, 0) + shares
         party = self._parties.get(account) or account
         if purse := memory.purses.get(party):
-            purse.traded += quantity * event[17]
-        order = memory.orders.get(event[3])
+            purse.traded += quantity * event.last_price
+        order = memory.orders.get(event.order_id)
         activity = order.activity if order else self._activity(event_seq, instrument, account)
         if activity is not None:
             if activity.second != memory.second:
                 activity.start_second(memory.second, event_seq)
             activity.executions += 1
-        if not event[12]:
-            memory.forget_order(event[3])
+        if not event.leaves_qty:
+            memory.forget_order(event.order_id)
         if order is not None:
             order.executed += quantity
-            order.show_at_most(event[12])
-            if not event[12]:
+            order.show_at_most(event.leaves_qty)
+            if not event.leaves_qty:
                 memory.drop_order(order)
 
     def _fill(
         self,
         event_seq: int,
-        event: Event,
+        event: e.OrderExecuted,
         instrument: Instrument,
         activity: Activity,
         order: Placed | None,
         is_own: bool,
     ) -> Fill:
-        memory, fills, quantity = self.memory, activity.fills, event[16]
+        memory = self.memory
+        fills = activity.fills
+        quantity = event.last_qty
         if activity.second != memory.second:
             activity.start_second(memory.second, event_seq)
         activity.executions += 1
-        if is_taker := event[19] in REMOVING:
+        if is_taker := event.liquidity in REMOVING:
             activity.taken += quantity
         else:
             activity.made += quantity
-        if fills and (fill := fills[-1]).order_id == event[3] and fill.time_ns == memory.time_ns:
+        if (
+            fills
+            and (fill := fills[-1]).order_id == event.order_id
+            and fill.time_ns == memory.time_ns
+        ):
             fill.quantity += quantity
-            fill.value += quantity * event[17]
+            fill.value += quantity * event.last_price
             return fill
         fill = Fill(
-            *(event[3], event[4], event_seq, memory.time_ns, event[6] == _BUY),
-            *(quantity, quantity * event[17], is_taker, is_own),
-            *(instrument.continuous_volume, instrument.last_price, order),
+            order_id=event.order_id,
+            account=event.account,
+            event_seq=event_seq,
+            time_ns=memory.time_ns,
+            is_buy=event.side == _BUY,
+            quantity=quantity,
+            value=quantity * event.last_price,
+            is_taker=is_taker,
+            is_own=is_own,
+            volume_before=instrument.continuous_volume,
+            price_before=instrument.last_price,
+            placed=order,
         )
         fills.append(fill)
         if len(fills) > FILLS_KEPT:
             del fills[0]
         return fill
 
-    def _busted(self, event_seq: int, event: Event) -> None:
+    def _busted(self, event_seq: int, event: e.ExecutionBusted) -> None:
         """A bust changes the position. The conduct that led to the trade still counts."""
-        positions, bought = self._instrument(event[5]).positions, event[6] == _BUY
-        positions[event[4]] = positions.get(event[4], 0) - (event[16] if bought else -event[16])
+        positions = self._instrument(event.symbol).positions
+        bought = event.last_qty if event.side == _BUY else -event.last_qty
+        positions[event.account] = positions.get(event.account, 0) - bought
 
     # ---- days and instruments ----
 
-    def _instrument_added(self, event_seq: int, event: Event) -> None:
-        instrument = self._instrument(event[2])
-        self.memory.books[event[3]] = instrument.book
-        if len(event) > 6:
-            instrument.tick_size = event[5]
-            instrument.last_price = instrument.last_price or event[6]
+    def _instrument_added(self, event_seq: int, event: e.InstrumentAdded) -> None:
+        instrument = self._instrument(event.symbol)
+        self.memory.books[event.stock_locate] = instrument.book
+        instrument.tick_size = event.tick_size
+        instrument.last_price = instrument.last_price or event.reference_price
 
-    def _state_changed(self, event_seq: int, event: Event) -> None:
-        instrument, is_trading = self._instrument(event[2]), event[4] == TradingState.TRADING
+    def _state_changed(self, event_seq: int, event: e.TradingAction) -> None:
+        instrument = self._instrument(event.symbol)
+        is_trading = event.trading_state == TradingState.TRADING
         if instrument.is_trading and not is_trading:
             instrument.stopped_ns = self.memory.time_ns
         instrument.is_trading = is_trading
-        if event[4] in AUCTIONS:
-            instrument.is_calling, instrument.call_price = True, instrument.last_price
+        if event.trading_state in AUCTIONS:
+            instrument.is_calling = True
+            instrument.call_price = instrument.last_price
 
-    def _day_ended(self, event_seq: int, event: Event) -> None:
-        ended = e.InstrumentDayEnded(*event[:11])
-        instrument = self._instrument(ended.symbol)
+    def _day_ended(self, event_seq: int, event: e.InstrumentDayEnded) -> None:
+        instrument = self._instrument(event.symbol)
         instrument.is_calling = False
         if instrument.is_trading:  # a date ends at midnight, and trading goes on
             instrument.stopped_ns = self.memory.time_ns
-        self._judge.end_day(instrument, ended.last_price)
+        self._judge.end_day(instrument, event.last_price)
 
-    def _action_applied(self, event_seq: int, event: Event) -> None:
+    def _action_applied(self, event_seq: int, event: e.CorporateActionApplied) -> None:
         """Prices and shares from before a corporate action cannot be compared with later ones."""
-        memory, instrument = self.memory, self._instrument(event[2])
+        memory = self.memory
+        instrument = self._instrument(event.symbol)
         for key in [key for key in memory.pairs if key[0] == instrument.symbol]:
             del memory.pairs[key]
         for activity in instrument.activities.values():
             activity.fills = []
             memory.leads.pop(activity, None)
-        instrument.last_price, instrument.depths = 0, []
-        instrument.sizes, instrument.bounces = [], []
+        instrument.last_price = 0
+        instrument.depths = []
+        instrument.sizes = []
+        instrument.bounces = []
 
     # ---- accounts ----
 
-    def _booked(self, event_seq: int, event: Event) -> None:
-        booked = e.AccountBooked(*event[:13])
-        if booked.symbol:
-            self._instrument(booked.symbol).positions[booked.account] = booked.position
-        payments.take_booking(self._judge, booked)
+    def _booked(self, event_seq: int, event: e.AccountBooked) -> None:
+        if event.symbol:
+            self._instrument(event.symbol).positions[event.account] = event.position
+        payments.take_booking(self._judge, event)
 
-    def _turnover_stated(self, event_seq: int, event: Event) -> None:
-        payments.take_turnover(self._judge, e.TurnoverStated(*event[:6]))
+    def _turnover_stated(self, event_seq: int, event: TurnoverStated) -> None:
+        payments.take_turnover(self._judge, event)
 
-    def _kyc_finding(self, event_seq: int, event: Event) -> None:
+    def _kyc_finding(self, event_seq: int, event: KycFindingReported) -> None:
         self._judge.report(kyc.finding_of(event_seq, self.memory.time_ns, event))
 
-    def _balances_stated(self, event_seq: int, event: Event) -> None:
-        stated = e.BalancesStated(*event[:8])
-        for symbol, quantity, *_ in stated.positions:
-            self._instrument(symbol).positions[stated.account] = quantity
+    def _balances_stated(self, event_seq: int, event: e.BalancesStated) -> None:
+        for symbol, quantity, *_ in event.positions:
+            self._instrument(symbol).positions[event.account] = quantity
 
-    def _accounts_defined(self, event_seq: int, event: Event) -> None:
-        self.memory.firms.update(row[:2] for row in event[2])
+    def _accounts_defined(self, event_seq: int, event: e.AccountsDefined) -> None:
+        for account, firm, *_ in event.accounts:
+            self.memory.firms[account] = firm
 
-    def _account_moved(self, event_seq: int, event: Event) -> None:
-        self.memory.firms[event[2]] = event[4]
+    def _account_moved(self, event_seq: int, event: e.AccountMoved) -> None:
+        self.memory.firms[event.account] = event.firm
 
-    def _maker_set(self, event_seq: int, event: Event) -> None:
-        makers = self.memory.makers
-        (makers.add if event[3] else makers.discard)(event[2])
+    def _maker_set(self, event_seq: int, event: e.MarketMakerSet) -> None:
+        if event.is_market_maker:
+            self.memory.makers.add(event.account)
+        else:
+            self.memory.makers.discard(event.account)
 
-    def _noted(self, event_seq: int, event: Event) -> None:
-        memory, (topic, subject, text, operator) = self.memory, event[2:6]
-        self.notes.append((event_seq, memory.time_ns, topic, subject, text, operator))
-        memory.settings.take(topic, subject, text)
+    def _noted(self, event_seq: int, event: e.SurveillanceNoted) -> None:
+        memory = self.memory
+        row = event_seq, memory.time_ns, event.topic, event.subject, event.text, event.operator
+        self.notes.append(row)
+        memory.settings.take(event.topic, event.subject, event.text)
         self.use(memory.settings)
 
 
@@ -626,48 +713,79 @@ def _attribution(memo: bytes) -> tuple[bool, bool, str]:
     return found.capacity in _FOR_THE_FIRM, found.capacity in _FOR_A_CLIENT, client
 
 
-def _displayed(leaves: int, fields: tuple[int, ...] | None, link: Event = ()) -> int:
+def _displayed(order: e.OrderAccepted | e.OrderReplaced) -> int:
     """Only shares that others see can mislead them."""
-    if not fields:
+    leaves = order.leaves_qty
+    if not order.terms:
         return leaves
-    if link and Link(*link).is_held:
+    if order.link and Link(*order.link).is_held:
         return 0
-    terms = as_terms(fields)
+    terms = as_terms(order.terms)
     is_stop = terms.stop_price or terms.trail_amount
     if terms.instructions & _UNDISPLAYED or terms.min_qty or terms.peg or is_stop:
         return 0
     return min(leaves, terms.display_qty or leaves)
 
 
-_HANDLERS: Final = {
-    int(kind): name
-    for kind, name in {
-        EventKind.ORDER_ACCEPTED: "_accepted",
-        EventKind.ORDER_CANCELED: "_canceled",
-        EventKind.ORDER_REDUCED: "_reduced",
-        EventKind.ORDER_MODIFIED: "_reduced",
-        EventKind.ORDER_REPLACED: "_replaced",
-        EventKind.ORDER_EXECUTED: "_executed",
-        EventKind.ORDER_EXECUTED_AWAY: "_executed_away",
-        EventKind.EXECUTION_BUSTED: "_busted",
-        EventKind.AUCTION_INDICATED: "_indicated",
-        EventKind.AUCTION_EXECUTED: "_auction_ended",
-        EventKind.STATUS_SET: "_status_set",
-        EventKind.INSTRUMENT_ADDED: "_instrument_added",
-        EventKind.TRADING_ACTION: "_state_changed",
-        EventKind.INSTRUMENT_DAY_ENDED: "_day_ended",
-        EventKind.CORPORATE_ACTION_APPLIED: "_action_applied",
-        EventKind.ACCOUNT_BOOKED: "_booked",
-        EventKind.TURNOVER_STATED: "_turnover_stated",
-        EventKind.BALANCES_STATED: "_balances_stated",
-        EventKind.ACCOUNTS_DEFINED: "_accounts_defined",
-        EventKind.ACCOUNT_MOVED: "_account_moved",
-        EventKind.KYC_FINDING_REPORTED: "_kyc_finding",
-        EventKind.MARKET_MAKER_SET: "_maker_set",
-        EventKind.SURVEILLANCE_NOTED: "_noted",
-    }.items()
-}
-KINDS: Final = frozenset((*_HANDLERS, *displayed.HANDLERS))
+_Event = TypeVar("_Event", bound=EventRecord)
+_Handler: TypeAlias = Callable[[Monitor, int, Event], None]
+
+
+def _on(
+    event_class: Callable[..., _Event], method: Callable[[Monitor, int, _Event], None]
+) -> tuple[int, _Handler]:
+    """An entry of the table of handlers, whose method mypy checks against the class."""
+
+    def handle(monitor: Monitor, event_seq: int, event: Event) -> None:
+        method(monitor, event_seq, read_known(event_class, event))
+
+    return kind_of(event_class), handle
+
+
+def _on_book(
+    event_class: Callable[..., _Event], function: Callable[[Memory, int, _Event], None]
+) -> tuple[int, _Handler]:
+    """The same for a function of displayed.py."""
+
+    def handle(monitor: Monitor, event_seq: int, event: Event) -> None:
+        function(monitor.memory, event_seq, read_known(event_class, event))
+
+    return kind_of(event_class), handle
+
+
+_HANDLERS: Final[dict[int, _Handler]] = dict(
+    [
+        _on(e.OrderAccepted, Monitor._accepted),
+        _on(e.OrderCanceled, Monitor._canceled),
+        _on(e.OrderReduced, Monitor._reduced),
+        _on(e.OrderModified, Monitor._reduced),
+        _on(e.OrderReplaced, Monitor._replaced),
+        (kind_of(e.OrderExecuted), Monitor._executed),
+        _on(e.OrderExecutedAway, Monitor._executed_away),
+        _on(e.ExecutionBusted, Monitor._busted),
+        _on(e.AuctionIndicated, Monitor._indicated),
+        _on(e.AuctionExecuted, Monitor._auction_ended),
+        _on(e.StatusSet, Monitor._status_set),
+        _on(e.InstrumentAdded, Monitor._instrument_added),
+        _on(e.TradingAction, Monitor._state_changed),
+        _on(e.InstrumentDayEnded, Monitor._day_ended),
+        _on(e.CorporateActionApplied, Monitor._action_applied),
+        _on(e.AccountBooked, Monitor._booked),
+        _on(TurnoverStated, Monitor._turnover_stated),
+        _on(e.BalancesStated, Monitor._balances_stated),
+        _on(e.AccountsDefined, Monitor._accounts_defined),
+        _on(e.AccountMoved, Monitor._account_moved),
+        _on(KycFindingReported, Monitor._kyc_finding),
+        _on(e.MarketMakerSet, Monitor._maker_set),
+        _on(e.SurveillanceNoted, Monitor._noted),
+        _on_book(e.BookAdded, displayed.added),
+        _on_book(e.BookDeleted, displayed.deleted),
+        _on_book(e.BookReduced, displayed.reduced),
+        _on_book(e.BookExecuted, displayed.executed),
+        _on_book(e.BookReplaced, displayed.replaced),
+    ]
+)
+KINDS: Final = frozenset(_HANDLERS)
 """The events that surveillance reads."""
 
 if native.IS_COMPILED:

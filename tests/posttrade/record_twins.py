@@ -243,7 +243,7 @@ def compare_wrong_events(seed: int, batches: list[ReadBatch]) -> Counter:
     accepted = next(event for event in events if event[0] == EventKind.ORDER_ACCEPTED)
     opening = (*accepted[:3], 1, *accepted[4:])
     for place, event in enumerate(events):
-        if event[0] not in (*mapping._PLACES, *_WITH_MEMO) or event[3] == 1:
+        if event[0] not in (*mapping._OF_ORDERS, *_WITH_MEMO) or event[3] == 1:
             continue
         at, value = chance.randrange(1, len(event) + 1), chance.choice(VALUES)
         wrong = chance.choice((event[:at], *[(*event[:at], value, *event[at + 1 :])] * 5))

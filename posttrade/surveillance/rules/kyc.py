@@ -2,13 +2,11 @@
 
 from __future__ import annotations
 
-from replicated_exchange.oms.events import Event
 from replicated_exchange.oms.events.kyc import NO_ACCOUNT, KycFindingReported, KycState
 from replicated_exchange.posttrade.surveillance.alerts import Finding, Step
 
 
-def finding_of(event_seq: int, time_ns: int, event: Event) -> Finding:
-    found = KycFindingReported(*event[:8])
+def finding_of(event_seq: int, time_ns: int, found: KycFindingReported) -> Finding:
     state = KycState(found.kyc_state).name
     metrics: dict[str, int | float | str] = {
         "result": state,
