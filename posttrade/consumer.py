@@ -23,6 +23,12 @@ class OutOfReach(Unavailable):
     """The archive's bucket does not answer, or refuses. That says nothing about its content."""
 
 
+class BugProblem(str):
+    """The `problem` of a part that waits because of a bug, and not because of its destination."""
+
+    __slots__ = ()
+
+
 class EventSource(Protocol):
     """An EventReader, or the same with an archive behind it."""
 

@@ -16,6 +16,7 @@ from replicated_exchange.cluster.machine.waits import attempt, wait_at_most
 from replicated_exchange.cluster.reader import Piece, Position, ReadBatch
 from replicated_exchange.cluster.server import bugs
 from replicated_exchange.posttrade.consumer import (
+    BugProblem,
     Consumer,
     EventSource,
     SkippingConsumer,
@@ -63,6 +64,8 @@ class ConsumerRunner:
         self.can_skip = isinstance(consumer, SkippingConsumer)
         self.is_following = False
         """The source has accepted the cursor, and nothing has failed since."""
+        self.outage: BaseException | None = None
+        """The failure of the destination or the source for which the consumer waits."""
         self.lacks_events = False
         """The source no longer has the next event."""
         self.reached_ns = 0
@@ -112,6 +115,7 @@ class ConsumerRunner:
             except* _Skipped:
                 self.lacks_events, self._problem, self._wait_s = False, "", FIRST_WAIT_S
                 self._failing = None
+                self.outage = None
             except* _OUTAGES as errors:
                 self._note_problem(errors.exceptions[0])
             except* Exception as errors:
@@ -225,6 +229,7 @@ class ConsumerRunner:
 
     def _note_problem(self, error: BaseException) -> None:
         self.failures += 1
+        self.outage = error
         self.lacks_events = isinstance(error, ClientRefused) and error.code is Refusal.NOT_KEPT
         sentence = f"{error}. {_OVER_A_GAP}" if self.lacks_events else str(error)
         if sentence != self._problem:
@@ -233,9 +238,10 @@ class ConsumerRunner:
 
     def _note_bug(self, error: BaseException) -> None:
         self.failures += 1
+        self.outage = None
         task = f"take {self._failing}" if self._failing else f"continue after event {self.number}"
         cost = f"{self.name} cannot {task}. See {bugs.RUNBOOK}"
-        if (sentence := bugs.sentence(error, cost)) != self._problem:
+        if (sentence := BugProblem(bugs.sentence(error, cost))) != self._problem:
             bugs.report(error, cost)
         self._problem, self.lacks_events = sentence, False
 
@@ -243,6 +249,7 @@ class ConsumerRunner:
         if self._failing and self.number < self._failing.last:
             return  # it has gone back to a checkpoint
         self._failing = None
+        self.outage = None
         if self._problem:
             logger.info("%s continues", self.name)
         self._problem, self._wait_s = "", FIRST_WAIT_S

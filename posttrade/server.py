@@ -20,6 +20,7 @@ from replicated_exchange.cluster.server.health import healthz, readiness
 from replicated_exchange.cluster.server.http_library import web
 from replicated_exchange.cluster.server.http_server import HttpServer
 from replicated_exchange.cluster.settings import Address
+from replicated_exchange.posttrade.consumer import BugProblem
 from replicated_exchange.posttrade.gateway_port import GatewayPort, answer_refusals
 from replicated_exchange.posttrade.restore_confirmation import Takeover
 from replicated_exchange.posttrade.status import (
@@ -110,14 +111,14 @@ class ConsumerTasks:
             try:
                 await attempt(consumer.run())
             except* Exception as errors:
-                is_repeated = self._problem_of(consumer).startswith(bugs.MARK)
+                is_repeated = isinstance(self._problem_of(consumer), BugProblem)
                 pause_s = min(2 * pause_s, _LONGEST_PAUSE_S) if is_repeated else _FIRST_PAUSE_S
                 number = consumer.facts().get("event_seq")
                 place = "" if number is None else f" after event {number}"
                 cost = f"{consumer.name} cannot continue{place}. See {bugs.RUNBOOK}"
                 bugs.report(error := errors.exceptions[0], cost)
                 until_s = system.monotonic() + pause_s + _PROOF_S
-                self._bugs[consumer.name] = bugs.sentence(error, cost), until_s
+                self._bugs[consumer.name] = BugProblem(bugs.sentence(error, cost)), until_s
             else:
                 return
             await asyncio.tasks.sleep(pause_s)
@@ -137,7 +138,7 @@ class ConsumerTasks:
 
     def _status_of(self, consumer: ConsumerTask) -> PartStatus:
         facts = consumer.facts()
-        problem = self._problem_of(consumer)
+        problem = str(self._problem_of(consumer))
         if self._takeover and (later := self._takeover.behind(problem)):
             return {**facts, "problem": problem, "later_events": later.facts()}
         return {**facts, "problem": problem}
@@ -211,7 +212,7 @@ class PostTradeServer:
     async def _readiness(self, request: web.Request) -> web.Response:
         """A member's order may have met the bug for which a consumer waits, so that does not
         count."""
-        waiting = (one for one in self.consumers if not one.problem.startswith(bugs.MARK))
+        waiting = (one for one in self.consumers if not isinstance(one.problem, BugProblem))
         problems = (f"{each.name}: {each.problem}" for each in waiting if each.problem)
         return readiness("\n".join(problems))
 

@@ -25,7 +25,11 @@ from replicated_exchange.posttrade.reports.selection import Store
 from replicated_exchange.posttrade.status import PartFacts
 from replicated_exchange.posttrade.store import mending, months
 from replicated_exchange.posttrade.store.connect import connect, read_store
-from replicated_exchange.posttrade.store.database import TOO_MANY_DAYS, Database, Location
+from replicated_exchange.posttrade.store.database import (
+    Database,
+    Location,
+    TooManyDays,
+)
 
 _POLL_S: Final = 2.0
 _RETRY_S: Final = 30.0
@@ -76,7 +80,7 @@ class Caretaker:
         while True:
             await asyncio.tasks.sleep(_RETRY_S if self.problem else _POLL_S)
             # The writer of an earlier release's store may be waiting for just this.
-            may_join = self._writer.is_following or TOO_MANY_DAYS in self._writer.problem
+            may_join = self._writer.is_following or isinstance(self._writer.outage, TooManyDays)
             if self._location.postgres and may_join and system.time() >= self._joining_due_s:
                 await self._join_months()
             if not self._writer.is_following:

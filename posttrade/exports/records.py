@@ -88,9 +88,6 @@ def stated_parties(text: str) -> dict[int, tuple[str, str]]:
     return {each["role"]: (each["id"], each["source"]) for each in json.loads(text or "[]")}
 
 
-_REQUESTS_AT: Final = Origin._fields.index("decision")
-
-
 class State(NamedTuple):
     """An order after an event. `order_type` is the type with which it was entered."""
 
@@ -154,8 +151,9 @@ class Record(NamedTuple):
         """Rebuild a record that has passed the port of the post-trade process."""
         if isinstance(values, cls):
             return values
-        requests = (each and Request(*each) for each in values[6][_REQUESTS_AT:])
-        origin = Origin(*values[6][:_REQUESTS_AT], *requests)
+        *entered, decision, execution = values[6]
+        requests = (each and Request(*each) for each in (decision, execution))
+        origin = Origin(*entered, *requests)
         return cls._make((*values[:6], origin, State(*values[7]), *values[8:]))
 
 
@@ -182,6 +180,25 @@ _ATTRIBUTES: Final = "LEFT JOIN order_attributes AS a ON a.event_seq = o.event_s
 
 
 _EXECUTION: Final = "LEFT JOIN executions AS x ON x.event_seq = e.event_seq"
+
+
+class _StateRow(NamedTuple):
+    """The columns _STATE, for a step that has no row in the store."""
+
+    kind: int
+    time_ns: int
+    name: str
+    side: int
+    order_type: int
+    time_in_force: int
+    quantity: int
+    price: int
+    leaves_qty: int
+    terms: str
+    changed_qty: int
+    detail: str
+    liquidity: int
+    event_seq: int
 
 
 def _after(old: State, row: Row) -> State:
@@ -360,7 +377,22 @@ class Reader:
         if self._store.number(sql, order_id, seq) > 0:
             state = state._replace(shown_qty=0)
         else:
-            arrival = Kind.ORDER_RELEASED, time_ns, *state[:8], 0, "", 0, seq
+            arrival = _StateRow(
+                kind=Kind.ORDER_RELEASED,
+                time_ns=time_ns,
+                name=state.name,
+                side=state.side,
+                order_type=state.order_type,
+                time_in_force=state.time_in_force,
+                quantity=state.quantity,
+                price=state.price,
+                leaves_qty=state.leaves_qty,
+                terms=state.terms,
+                changed_qty=0,
+                detail="",
+                liquidity=0,
+                event_seq=seq,
+            )
             state = _after(state, arrival)._replace(awaits_trigger=False)
         if order_id in self._orders:
             self._orders[order_id] = origin, state

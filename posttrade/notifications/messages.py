@@ -88,7 +88,7 @@ class Alert(NamedTuple):
     note: str
 
 
-Data: TypeAlias = dict[str, str | int | None]
+Data: TypeAlias = dict[str, str | int | list[str] | list[dict[str, int]] | None]
 """The facts of a notification. docs/connect/notifications.md lists those of each type."""
 
 
@@ -216,14 +216,14 @@ def suspicion(seq: int, time_ns: int, alert_id: str, rule: str, page_url: str) -
     """Mail servers and receivers are outside of compliance, so it names no account."""
     url = f"{page_url}/#/compliance/{alert_id}" if page_url else None
     text = f"Surveillance has raised the alert {alert_id}. Review it {_place(url)}"
-    data = {"alertId": alert_id, "rule": rule, "url": url}
+    data: Data = {"alertId": alert_id, "rule": rule, "url": url}
     return Message(Type.SUSPICION, alert_id, seq, time_ns, text, data)
 
 
 def many_suspicions(seq: int, time_ns: int, alert_ids: list[str], page_url: str) -> Message:
     url = f"{page_url}/#/compliance" if page_url else None
     text = f"Surveillance has raised {len(alert_ids):,} alerts. Review them {_place(url)}"
-    data = {"count": len(alert_ids), "alertIds": alert_ids[-_IDS_LISTED:], "url": url}
+    data: Data = {"count": len(alert_ids), "alertIds": alert_ids[-_IDS_LISTED:], "url": url}
     return Message(Type.SUSPICIONS, f"up-to-{alert_ids[-1]}", seq, time_ns, text, data)
 
 
@@ -243,7 +243,7 @@ def restored(seq: int, time_ns: int, event: ExchangeRestored, gaps: Iterable[Gap
         "orders and positions."
     )
     ranges = [{"above": kept, "below": resumed} for kept, resumed in void]
-    data = {"lastKeptSequence": last, "voidRanges": ranges}
+    data: Data = {"lastKeptSequence": last, "voidRanges": ranges}
     return Message(Type.RESTORED, str(seq), seq, time_ns, text, data)
 
 
@@ -262,7 +262,7 @@ def overflow(
         f"Too many notifications were waiting, or the destination was paused, so {count:,} with a "
         f"sequence from {first_seq} to {last_seq} were not sent. {rest}"
     )
-    data = {"count": count, "firstSequence": first_seq, "lastSequence": last_seq}
+    data: Data = {"count": count, "firstSequence": first_seq, "lastSequence": last_seq}
     return Message(Type.OVERFLOW, f"{first_seq}_{last_seq}_{count}", 0, time_ns, text, data)
 
 

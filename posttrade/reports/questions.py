@@ -103,18 +103,19 @@ def answer(
 ) -> Answer:
     """Answer from one moment of the store. This blocks. `values` are the keywords of the question,
     and optionally `at_least`. Raises Unavailable, and ValueError for a wrong value."""
-    values = dict(values)
-    at_least, give_up_s = values.pop("at_least", 0), system.monotonic() + CATCH_UP_S
+    keywords: dict[str, Any] = dict(values)  # each question has others
+    at_least = keywords.pop("at_least", 0)
+    give_up_s = system.monotonic() + CATCH_UP_S
     while True:
         with read_store(location) as database:
             store = Store(database)
             if store.state.event_seq >= at_least or system.monotonic() >= give_up_s:
                 on_open(database)
                 yield store.state._replace(carry="")._asdict() | {"gaps": store.gaps()}
-                if "selection" in values:
-                    asked = Selection(*values["selection"])
+                if "selection" in keywords:
+                    asked = Selection(*keywords["selection"])
                     account = asked.account or store.only_account_of(asked.session)
-                    values["selection"] = asked._replace(account=account)
-                yield from QUESTIONS[question](store, **values)
+                    keywords["selection"] = asked._replace(account=account)
+                yield from QUESTIONS[question](store, **keywords)
                 return
         system.sleep(_POLL_S)

@@ -29,6 +29,10 @@ TOO_MANY_DAYS: Final = (
 """The remedy for a statement that would lock more partitions than the server allows."""
 
 
+class TooManyDays(Unavailable):
+    """A statement would lock more partitions than the server allows."""
+
+
 class Location(NamedTuple):
     """Where a store is: in the PostgreSQL database of the URL `postgres`, or else in `path`."""
 

@@ -4,7 +4,9 @@ Most events add a row to the table of their subject. An event of an order also c
 row in `orders`. The mapper collects these changes, and makes one row for each order of a write.
 
 The compiled core takes the frequent events of orders (native/src/records/order_rows.c). This file
-is its reference.
+is its reference, and under load it still takes some orders, such as those that fair access delays.
+So the rows that each order needs are built without keywords, which would double their cost. Their
+values have the names of their columns.
 """
 
 from __future__ import annotations
@@ -357,14 +359,14 @@ class Mapper:
             memory.first_order_ids.append(event.order_id)
             self._add(tables.ORDER_DAYS, rows.OrderDayRow(at.day, at.event_seq, event.order_id))
         self._orders[event.order_id] = _Order(
-            entered=at,
-            session=event.owner,
-            firm=self._firms.get(event.account, ""),
-            account=event.account,
-            symbol=event.symbol,
-            first_cl_ord_id=storable(event.cl_ord_id),
-            origin=self._origin(event.owner, event.cl_ord_id, event.memo),
-            is_whole=True,
+            at,
+            event.owner,
+            self._firms.get(event.account, ""),
+            event.account,
+            event.symbol,
+            storable(event.cl_ord_id),
+            self._origin(event.owner, event.cl_ord_id, event.memo),
+            True,  # is_whole
         )
         self._attributes(at, event.memo)
         self._restate(at, event)
@@ -651,19 +653,20 @@ class Mapper:
     ) -> rows.ExecutionRow:
         return rows.ExecutionRow(
             *at,
-            match_number=match_number,
-            order_id=event.order_id,
-            session=event.owner,
-            firm=self._firms.get(event.account, ""),
-            account=event.account,
-            symbol=event.symbol,
-            cl_ord_id=cl_ord_id,
-            side=event.side,
-            quantity=event.last_qty,
-            price=event.last_price,
-            liquidity=event.liquidity,
-            fee=event.fee,
-            venue=venue,
+            match_number,
+            event.order_id,
+            event.owner,
+            self._firms.get(event.account, ""),
+            event.account,
+            event.symbol,
+            cl_ord_id,
+            event.side,
+            event.last_qty,
+            event.last_price,
+            event.liquidity,
+            event.fee,
+            0,  # is_busted
+            venue,
         )
 
     def _trade_busted(self, at: _At, event: e.TradeBusted) -> None:
@@ -997,35 +1000,35 @@ def _order_row(order: _Order, latest: rows.OrderEventRow) -> rows.OrderRow:
     entered = order.entered
     origin = order.origin
     return rows.OrderRow(
-        order_id=latest.order_id,
-        day=entered.day,
-        event_seq=entered.event_seq,
-        time_ns=entered.time_ns,
-        session=order.session,
-        firm=order.firm,
-        account=order.account,
-        symbol=order.symbol,
-        first_cl_ord_id=order.first_cl_ord_id,
-        gateway=origin.gateway,
-        source_address=origin.source_address,
-        user_name=origin.user_name,
-        capacity=origin.capacity,
-        parties=origin.parties,
-        is_whole=int(order.is_whole),
-        cl_ord_id=order.cl_ord_id or "",
-        side=latest.side,
-        order_type=latest.order_type,
-        time_in_force=latest.time_in_force,
-        quantity=latest.quantity,
-        price=latest.price,
-        cum_qty=latest.cum_qty,
-        leaves_qty=latest.leaves_qty,
-        cum_value=latest.cum_value,
-        ord_status=latest.ord_status,
-        reason=order.reason,
-        terms=order.terms,
-        last_event_seq=latest.event_seq,
-        last_time_ns=latest.time_ns,
+        latest.order_id,
+        entered.day,
+        entered.event_seq,
+        entered.time_ns,
+        order.session,
+        order.firm,
+        order.account,
+        order.symbol,
+        order.first_cl_ord_id,
+        origin.gateway,
+        origin.source_address,
+        origin.user_name,
+        origin.capacity,
+        origin.parties,
+        int(order.is_whole),
+        order.cl_ord_id or "",
+        latest.side,
+        latest.order_type,
+        latest.time_in_force,
+        latest.quantity,
+        latest.price,
+        latest.cum_qty,
+        latest.leaves_qty,
+        latest.cum_value,
+        latest.ord_status,
+        order.reason,
+        order.terms,
+        latest.event_seq,
+        latest.time_ns,
     )
 
 

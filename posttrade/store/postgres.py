@@ -31,6 +31,7 @@ from replicated_exchange.posttrade.store.database import (
     Location,
     Parameters,
     Row,
+    TooManyDays,
 )
 from replicated_exchange.posttrade.store.months import day_index, is_old, month_bounds
 from replicated_exchange.posttrade.store.packed_rows import PackedRows
@@ -286,7 +287,8 @@ class Postgres(Database):
         try:
             yield
         except psycopg.Error as error:
-            raise Unavailable(
+            failure = TooManyDays if _lacks_locks(error) else Unavailable
+            raise failure(
                 f"{self.location} has failed ({_cause(error)}): {_remedy(error)}"
             ) from error
 
@@ -315,12 +317,17 @@ def _cause(error: psycopg.Error) -> str:
     return "; ".join(name + " ".join(text[:500].split()) for name, text in parts.items() if text)
 
 
+def _lacks_locks(error: psycopg.Error) -> bool:
+    """The server has no code of its own for that, and names the setting only in its hint."""
+    return "max_locks_per_transaction" in (error.diag.message_hint or "")
+
+
 def _remedy(error: psycopg.Error) -> str:
     if isinstance(error, psycopg.errors.DiskFull):
         return "free disk space, or remove old days with `exchange records store prune`"
     if isinstance(error, psycopg.errors.LockNotAvailable):
         return "a backup or a long query uses the table, so try again later"
-    if "max_locks_per_transaction" in (error.diag.message_hint or ""):
+    if _lacks_locks(error):
         return TOO_MANY_DAYS
     if "permission denied for database" in str(error):
         return "each partition needs a schema, so grant CREATE on the database to this user"

@@ -20,6 +20,8 @@ CONVERTING = {
     "oms/wire.py": "converts between tuples and records",
     "oms/events/table.py": "has `decode`, which is a documented name",
     "oms/trading/reports.py": "builds the events of each order, in half the time of a class",
+    "posttrade/event_fields.py": "drops unknown fields, and reads each trade without a record",
+    "posttrade/ledger/saving.py": "sorts transfers, which are plain tuples and no events",
 }
 """The files that may know positions, and why."""
 

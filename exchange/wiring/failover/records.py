@@ -18,7 +18,6 @@ from prometheus_client import CollectorRegistry, generate_latest
 from replicated_exchange.cluster.codec import Refusal
 from replicated_exchange.cluster.errors import ClientRefused
 from replicated_exchange.cluster.reader import Piece, Position
-from replicated_exchange.cluster.server import bugs
 from replicated_exchange.cluster.sites.reader import SiteReader
 from replicated_exchange.exchange.checks.active_rules import RulesCheck
 from replicated_exchange.exchange.config.file import Config
@@ -29,7 +28,13 @@ from replicated_exchange.exchange.records import archive_location
 from replicated_exchange.exchange.records.store_location import store_location
 from replicated_exchange.exchange.wiring import posttrade_parts
 from replicated_exchange.exchange.wiring.history_parts import history_writer
-from replicated_exchange.posttrade.consumer import GATHER_S, Consumer, EventSource, Unavailable
+from replicated_exchange.posttrade.consumer import (
+    GATHER_S,
+    BugProblem,
+    Consumer,
+    EventSource,
+    Unavailable,
+)
 from replicated_exchange.posttrade.follower import ConsumerRunner
 from replicated_exchange.posttrade.ledger.fail_statements import StatingFollower
 from replicated_exchange.posttrade.reports.entries import NEVER_SEQ
@@ -87,7 +92,7 @@ class WaitingRecords:
     def lacks(self, event_seq: int) -> str:
         """Why the records are not known to have all events up to this one; "" if they are. A bug
         in one part stops it in both processes, and must not cost the others their spare."""
-        runners = [each for each in self._runners if not each.problem.startswith(bugs.MARK)]
+        runners = [each for each in self._runners if not isinstance(each.problem, BugProblem)]
         for each in runners:
             if each.problem:
                 return f"its part {each.name} waits: {each.problem}"

@@ -22,7 +22,7 @@ from replicated_exchange.posttrade.ledger.writer import LedgerWriter
 from replicated_exchange.posttrade.reports.selection import Selection
 from replicated_exchange.posttrade.store import lost_rows, months, schema, upkeep
 from replicated_exchange.posttrade.store.connect import connect, read_store
-from replicated_exchange.posttrade.store.database import TOO_MANY_DAYS, Location
+from replicated_exchange.posttrade.store.database import TOO_MANY_DAYS, Location, TooManyDays
 from replicated_exchange.posttrade.store.writer import StoreWriter
 from replicated_exchange.posttrade.store_aside import set_store_aside
 
@@ -155,7 +155,7 @@ def test_the_view_of_a_user_keeps_its_day_and_the_server_explains_a_refusal(new_
 async def test_the_caretaker_joins_for_a_writer_that_lacks_locks(new_database, monkeypatch):
     location = store_day_by_day(played(new_database(), DAYS)).location
     monkeypatch.setattr(store_upkeep, "_POLL_S", 0.01)
-    writer = SimpleNamespace(is_following=False, problem=f"it has failed: {TOO_MANY_DAYS}")
+    writer = SimpleNamespace(is_following=False, outage=TooManyDays(TOO_MANY_DAYS))
     part = store_upkeep.Caretaker(location, writer, None, 0, int, int)
     task = asyncio.create_task(part.run())
 
