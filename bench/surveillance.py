@@ -47,7 +47,8 @@ def crowd(accounts: int, instruments: int) -> Iterator[list[Event]]:
     random, recent = Random(1).random, list[Event]()
     symbols = [f"S{number}" for number in range(instruments)]
     locates = {symbol: locate for locate, symbol in enumerate(symbols, 1)}
-    yield [(int(EventKind.INSTRUMENT_ADDED), "", *each) for each in locates.items()]
+    rules = 1, 100, 0  # the lot size, the tick size, and no reference price
+    yield [(int(EventKind.INSTRUMENT_ADDED), "", *each, *rules) for each in locates.items()]
     for number in count(1):
         draw, account = 100 * random(), f"ACC{int(random() * accounts)}"
         memo = _MEMOS[int(random() * len(_MEMOS))]

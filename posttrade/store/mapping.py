@@ -5,8 +5,8 @@ row in `orders`. The mapper collects these changes, and makes one row for each o
 
 The compiled core takes the frequent events of orders (native/src/records/order_rows.c). This file
 is its reference, and under load it still takes some orders, such as those that fair access delays.
-So the rows that each order needs are built without keywords, which would double their cost. Their
-values have the names of their columns.
+Keywords take time, so the rows that each order needs are built without them, from values that have
+the names of their columns.
 """
 
 from __future__ import annotations
