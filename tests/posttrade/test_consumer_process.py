@@ -135,9 +135,9 @@ def test_surveillance_reports_its_alerts_and_its_bugs(tmp_path):
         revision = writer.revision
         call(writer.write, market.batches)
         assert (writer.facts()["open_alerts"], writer.revision) == (1, revision + 1)
-        with pytest.raises(IndexError) as raised:
+        with pytest.raises(TypeError) as raised:
             call(writer.write, [market.batches[-1]._replace(events=[(10**6, (1, ""))])])
-        assert "in _accepted" in raised.value.__notes__[0]
+        assert "in read_known" in raised.value.__notes__[0]
 
 
 def test_a_helper_creates_nothing_after_the_data_folder_has_moved(tmp_path):
