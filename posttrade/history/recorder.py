@@ -277,7 +277,7 @@ class Recorder:
             "time_ns": self._time_ns,
             "zones": self.calendar.changes,
             "phase": self._phase,
-            "feed": self._feed.snapshot() | {"dates": []},
+            "feed": {**self._feed.snapshot(), "dates": []},
             "breaks": [each.hex() for each in self._waiting_breaks],
             "quoted": list(self._quoted.items()),
         }
