@@ -89,6 +89,36 @@ class Accounts(Counted, Paged):
     accounts: Sequence[AccountRow]
 
 
+class Firm(Counted):
+    """A firm as its risk users see it."""
+
+    net_value: int
+    firm: str
+    accounts: int
+    limits: Rows
+    statuses: Rows
+
+
+class FirmTotals(TypedDict):
+    cash: int
+    equity: int
+    day_result: int
+    calls: int
+    next: str
+
+
+class FirmAccount(AccountRow):
+    limits: Rows
+    call: tuple[int | str, ...]
+    sessions: Sequence[tuple[str, bool, int]]
+    statuses: Rows
+
+
+class FirmAccounts(Paged):
+    accounts: Sequence[FirmAccount]
+    next: str
+
+
 class Continued(TypedDict, total=False):
     """`next` is the place of the following part of a long search."""
 

@@ -4,9 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from enum import StrEnum
-from typing import Any, Final, NamedTuple
+from typing import Final, NamedTuple, TypeVar
 
 from replicated_exchange.oms.events.users import UserRole
+
+_Value = TypeVar("_Value")
 
 
 class Audience(StrEnum):
@@ -35,10 +37,10 @@ class Confidential(NamedTuple):
 
 
 def row_for(
-    role: int, row: Mapping[str, Any], fields: Mapping[str, Confidential]
-) -> dict[str, Any]:
+    role: int, row: Mapping[str, _Value], fields: Mapping[str, Confidential]
+) -> dict[str, _Value | str]:
     """Return a row as this role may read it."""
-    readable = dict(row)
+    readable: dict[str, _Value | str] = dict(row)
     for name, field in fields.items():
         if name in row and not field.audience.includes(role):
             if field.stand_in is None:

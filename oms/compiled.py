@@ -3,7 +3,6 @@ can do it, and its part in a sweep that Python leads."""
 
 from __future__ import annotations
 
-from operator import itemgetter
 from typing import Final
 
 from replicated_exchange.matching.types import LIMIT, MARKET, TimeInForce, is_within, opposite_side
@@ -13,9 +12,12 @@ from replicated_exchange.oms.events import (
     CancelRejected,
     Event,
     EventKind,
+    OrderAccepted,
     OrderRejected,
+    OrderReplaced,
     RejectReason,
 )
+from replicated_exchange.oms.events.table import decode
 from replicated_exchange.oms.state import sessions, waiting_commands, work
 from replicated_exchange.oms.state.compact_books import CompactBook, CompactPool
 from replicated_exchange.oms.state.exchange_state import ExchangeState
@@ -29,13 +31,6 @@ _FREQUENT: Final = (
 )
 _FREQUENT_TIMES: Final = (TimeInForce.DAY, TimeInForce.GTC, TimeInForce.IOC, TimeInForce.FOK)
 _FREQUENT_REASONS: Final = (RejectReason.TOO_LATE, RejectReason.POST_ONLY_WOULD_TRADE)
-_REASONS: Final[dict[int, int]] = {
-    EventKind.ORDER_REJECTED: OrderRejected._fields.index("reason"),
-    EventKind.CANCEL_REJECTED: CancelRejected._fields.index("reason"),
-}
-_ASKED: Final = itemgetter(
-    *map(OrderRejected._fields.index, ("symbol", "order_type", "time_in_force"))
-)
 
 
 def core_bounds(state: ExchangeState) -> tuple[int, ...]:
@@ -64,13 +59,15 @@ def is_ordinary(state: ExchangeState, command: Command, events: list[Event]) -> 
     whether the compiled core has carried it out, so native/src/rules/waiting.c has a copy."""
     if not command or command[0] not in _FREQUENT:
         return False
-    if not events or (kind := events[0][0]) in (EventKind.ORDER_CANCELED, EventKind.ORDER_REDUCED):
+    if not events or events[0][0] in (EventKind.ORDER_CANCELED, EventKind.ORDER_REDUCED):
         return True
-    if kind not in (EventKind.ORDER_ACCEPTED, EventKind.ORDER_REPLACED):
-        return kind in _REASONS and events[0][_REASONS[kind]] in _FREQUENT_REASONS
-    symbol, order_type, time_in_force = _ASKED(events[0])
-    is_collected = state.listings[symbol].trading_state in COLLECTING
-    return order_type in (LIMIT, MARKET) and time_in_force in _FREQUENT_TIMES and not is_collected
+    answer = decode(events[0])
+    if isinstance(answer, OrderRejected | CancelRejected):
+        return answer.reason in _FREQUENT_REASONS
+    if not isinstance(answer, OrderAccepted | OrderReplaced):
+        return False
+    is_frequent = answer.order_type in (LIMIT, MARKET) and answer.time_in_force in _FREQUENT_TIMES
+    return is_frequent and state.listings[answer.symbol].trading_state not in COLLECTING
 
 
 def trades_plainly(order: Order) -> bool:

@@ -14,8 +14,23 @@ from collections.abc import Callable, Sequence
 from hashlib import sha256
 from typing import Any, Final, TypeAlias
 
-from replicated_exchange.oms.commands import Command, CommandKind
-from replicated_exchange.oms.events import Event, EventKind
+from replicated_exchange.oms import wire
+from replicated_exchange.oms.commands import (
+    AddOwnKey,
+    AddPasskey,
+    AddTeams,
+    AddUser,
+    AddUserKey,
+    ChangePassword,
+    Command,
+    CommandKind,
+    RenamePasskey,
+    SetFactor,
+    SetPassword,
+    SignUp,
+    UseCode,
+)
+from replicated_exchange.oms.events import Event, EventKind, UsersReported
 
 COMMAND_KINDS: Final = frozenset(
     {
@@ -61,31 +76,38 @@ def is_stand_in(value: str | bytes) -> bool:
 
 def command_without_secrets(command: Command, swap: Swap = stand_in) -> Command:
     """Return any command, also the empty one, with stand-ins for its credentials."""
-    match command:
-        case (CommandKind.ADD_USER, name, account, role, (password, key_id, digest), *more):
-            own = swap(password), key_id, swap(digest)
-            return command[0], name, account, role, own, *more
-        case (CommandKind.ADD_USER_KEY, name, (key_id, digest), *more):
-            return command[0], name, (key_id, swap(digest)), *more
-        case (CommandKind.CHANGE_PASSWORD | CommandKind.SIGN_UP, *_, password):
-            return *command[:-1], swap(password)
-        case (CommandKind.SET_PASSWORD, name, (password,)):
-            return command[0], name, (swap(password),)
-        case (CommandKind.ADD_TEAMS, *_, passwords, key_ids, digests):
-            hidden = tuple(map(swap, passwords)), key_ids, tuple(map(swap, digests))
-            return *command[:-3], *hidden
-        case (CommandKind.SET_FACTOR, *_, secret, digests):
-            return *command[:-2], swap(secret), tuple(map(swap, digests))
-        case (
-            CommandKind.USE_CODE | CommandKind.RENAME_PASSKEY | CommandKind.ADD_OWN_KEY,
-            *_,
-            last,
-        ):
-            return *command[:-1], swap(last)
-        case (CommandKind.ADD_PASSKEY, *_, credential, label, digests):
-            return *command[:-3], swap(credential), swap(label), tuple(map(swap, digests))
-    assert not command or command[0] not in COMMAND_KINDS, f"command {command[0]} has new fields"
-    return command
+    if not command or command[0] not in COMMAND_KINDS:
+        return command
+    return wire.as_long_as(command, _swapped(wire.read_command(command), swap))
+
+
+def _swapped(record: wire.Record, swap: Swap) -> wire.Record:
+    match record:
+        case AddUser(credentials=(password, key_id, digest)):
+            return record._replace(credentials=(swap(password), key_id, swap(digest)))
+        case AddUserKey(key=(key_id, digest)):
+            return record._replace(key=(key_id, swap(digest)))
+        case ChangePassword() | SignUp():
+            return record._replace(password=swap(record.password))
+        case SetPassword(password=(password,)):
+            return record._replace(password=(swap(password),))
+        case AddTeams():
+            passwords = tuple(map(swap, record.passwords))
+            return record._replace(passwords=passwords, digests=tuple(map(swap, record.digests)))
+        case SetFactor():
+            secret = swap(record.secret)
+            return record._replace(secret=secret, digests=tuple(map(swap, record.digests)))
+        case UseCode() | AddOwnKey():
+            return record._replace(key=swap(record.key))
+        case RenamePasskey():
+            return record._replace(label=swap(record.label))
+        case AddPasskey():
+            return record._replace(
+                credential=swap(record.credential),
+                label=swap(record.label),
+                digests=tuple(map(swap, record.digests)),
+            )
+    raise AssertionError(f"command {record.kind} has new fields")
 
 
 def users_without_secrets(
@@ -114,4 +136,5 @@ def event_without_secrets(event: Event, swap: Swap = stand_in) -> Event:
     """The same for any event."""
     if event[0] not in EVENT_KINDS:
         return event
-    return *event[:4], users_without_secrets(event[4], swap)
+    reported = wire.read(UsersReported, event)
+    return wire.whole(reported._replace(users=users_without_secrets(reported.users, swap)))

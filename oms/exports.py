@@ -7,14 +7,13 @@ the other 300 classes would cost each short command of the program 50 ms.
 from __future__ import annotations
 
 from importlib import import_module
-from typing import Any
 
 
-def export_on_first_use(package: dict[str, Any]) -> None:
+def export_on_first_use(package: dict[str, object]) -> None:
     """Give the package with these globals the names of its module `all_names`, as soon as one is
     asked for. From then on it is a plain module."""
 
-    def load(wanted: str) -> Any:
+    def load(wanted: str) -> object:
         names = vars(import_module(f"{package['__name__']}.all_names"))
         package.update({name: value for name, value in names.items() if name[0] != "_"})
         package.pop("__getattr__", None)

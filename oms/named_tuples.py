@@ -8,7 +8,9 @@ from __future__ import annotations
 
 import inspect
 from collections import namedtuple
-from typing import TYPE_CHECKING, Any, ClassVar, Self, TypeVar, cast, dataclass_transform
+from collections.abc import Mapping
+from itertools import takewhile
+from typing import TYPE_CHECKING, Any, ClassVar, Protocol, Self, TypeVar, cast, dataclass_transform
 
 
 class Fields(tuple[Any, ...]):
@@ -45,3 +47,13 @@ def named_tuple(cls: _Class) -> _Class:
         "__annotations__": own,
     }
     return cast(_Class, type(cls.__name__, (fields, base), namespace))
+
+
+class _Named(Protocol):
+    def _asdict(self) -> Mapping[str, object]: ...
+
+
+def values_before(record: _Named, field: str) -> tuple[object, ...]:
+    """The values that precede a field of a named tuple, as in a format that is older than it."""
+    earlier = takewhile(lambda item: item[0] != field, record._asdict().items())
+    return tuple(value for _, value in earlier)

@@ -9,7 +9,8 @@ from __future__ import annotations
 import re
 from typing import Final
 
-from replicated_exchange.oms.events import Event, EventKind
+from replicated_exchange.oms import wire
+from replicated_exchange.oms.events import CommandRefused, Event, EventKind
 from replicated_exchange.oms.version import Rules
 
 _GROUP: Final = re.compile(
@@ -26,4 +27,4 @@ def worded(rules: Rules, sentence: str) -> str:
 
 def refusal_event(rules: Rules, sentence: str) -> Event:
     """CommandRefused with this sentence."""
-    return (int(EventKind.COMMAND_REFUSED), "", worded(rules, sentence))
+    return wire.whole(CommandRefused(EventKind.COMMAND_REFUSED, "", worded(rules, sentence)))

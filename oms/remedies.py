@@ -7,8 +7,22 @@ from contextlib import suppress
 from typing import Final
 
 from replicated_exchange.matching.types import Side
-from replicated_exchange.oms.commands import Command, CommandKind, Withdrawn
-from replicated_exchange.oms.events import CancelReason, Event, EventKind, RejectReason
+from replicated_exchange.oms import wire
+from replicated_exchange.oms.commands import (
+    Command,
+    CommandKind,
+    QuarantineCommands,
+    Withdrawn,
+    WithdrawWork,
+)
+from replicated_exchange.oms.events import (
+    CancelReason,
+    Event,
+    EventKind,
+    NumberRejected,
+    OrdersCanceled,
+    SessionClosed,
+)
 from replicated_exchange.oms.handlers.quarantine import FOR_OPERATORS, REFUSAL
 from replicated_exchange.oms.operators.turns import refuse_task
 from replicated_exchange.oms.price import format_price
@@ -27,7 +41,7 @@ from replicated_exchange.oms.state.work import JobKind
 from replicated_exchange.oms.state.work_progress import Progress
 from replicated_exchange.oms.trading import reports
 from replicated_exchange.oms.trading.auction_restart import can_restart, cancel_in_auction
-from replicated_exchange.oms.trading.cancels import cancel_open_order
+from replicated_exchange.oms.trading.cancels import cancel_open_order, counted_answer
 from replicated_exchange.oms.trading.special_trading import SpecialTrading
 
 REMEDY_KINDS: Final = frozenset({CommandKind.QUARANTINE_COMMANDS, CommandKind.WITHDRAW_WORK})
@@ -39,10 +53,10 @@ _MANY_CANCELS: Final = (Withdrawn.MASS_CANCELS, Withdrawn.FORCED_CANCELS)
 _NEVER: Final = (CommandKind.REJECT_COMMAND, CommandKind.CLOCK_TICK, CommandKind.END_QUARANTINE)
 
 
-def quarantine_commands(state: ExchangeState, command: Command) -> list[Event]:
-    _, group, digest, is_silent = command
+def quarantine_commands(state: ExchangeState, command: QuarantineCommands) -> list[Event]:
+    group = Group(*command.group)
     quarantine = state.quarantine
-    quarantine.add(group := Group(*group), digest, is_silent)
+    quarantine.add(group, command.digest, command.is_silent)
     if queue := state.waiting.queues.get(group.session):
         for place, waiter in enumerate(list(queue)):
             if waiter.request and (rejection := quarantine.rejection_of(waiter.command)):
@@ -54,15 +68,14 @@ def quarantine_commands(state: ExchangeState, command: Command) -> list[Event]:
     return events
 
 
-def withdraw_work(state: ExchangeState, command: Command) -> list[Event]:
-    _, subject, name, order_id = command
-    if subject in _MANY_CANCELS:
-        return _give_up(state, tuple(command))
-    session = state.sessions[name]
-    if subject == Withdrawn.CANCEL_ON_DISCONNECT:
+def withdraw_work(state: ExchangeState, command: WithdrawWork) -> list[Event]:
+    if command.subject in _MANY_CANCELS:
+        return _give_up(state, command)
+    session = state.sessions[command.session]
+    if command.subject == Withdrawn.CANCEL_ON_DISCONNECT:
         session.cancel_on_disconnect = False
         return []
-    order = session.open_orders.get(order_id)  # it may have ended with its list
+    order = session.open_orders.get(command.order_id)  # it may have ended with its list
     return [] if order is None else _cancel(state, order)
 
 
@@ -87,7 +100,7 @@ def _remedy_for(state: ExchangeState, cancel: Cancel) -> Command | None:
     return _withdrawal(Withdrawn.FORCED_CANCELS, name) if may_stay else None
 
 
-def _give_up(state: ExchangeState, remedy: Command) -> list[Event]:
+def _give_up(state: ExchangeState, remedy: WithdrawWork) -> list[Event]:
     kept: list[Cancel] = []
     ended: list[Cancel] = []
     for cancel in state.cancels.waiting:
@@ -97,7 +110,7 @@ def _give_up(state: ExchangeState, remedy: Command) -> list[Event]:
         state.waiting.end_reservations(cancel.lane)
     state.note_leaving()
     if any(each.reason == CancelReason.SESSION_CLOSED for each in ended):
-        session = state.sessions[remedy[2]]
+        session = state.sessions[remedy.session]
         if session.is_locked and not session.is_removed:  # a locked session has no day orders
             session.cancel_on_disconnect = False
             session.decide_whether_it_takes_orders()
@@ -106,13 +119,18 @@ def _give_up(state: ExchangeState, remedy: Command) -> list[Event]:
 
 def _given_up(cancel: Cancel) -> Event:
     """The answer must not let the member believe that all its orders are canceled."""
-    answer = cancel.answer
-    if answer[0] == EventKind.SESSION_CLOSED:
-        return *answer[:-1], cancel.canceled
-    if answer[0] == EventKind.ORDERS_CANCELED:
-        return *answer[:5], cancel.canceled, *reports.reason_fields(REFUSAL)
-    reason = int(RejectReason.QUARANTINED)
-    return int(EventKind.NUMBER_REJECTED), *answer[1:4], reason, "", answer[-1]
+    answer = counted_answer(cancel)
+    if isinstance(answer, SessionClosed):
+        return wire.whole(answer)
+    reason, found, limit = reports.reason_fields(REFUSAL)
+    if isinstance(answer, OrdersCanceled):
+        return wire.whole(answer._replace(reason=reason, found=found, limit=limit))
+    kind = EventKind.NUMBER_REJECTED
+    return wire.whole(
+        NumberRejected(
+            kind, answer.owner, answer.channel, answer.number, reason, found, answer.memo
+        )
+    )
 
 
 # --- the candidates -------------------------------------------------------------------------------
@@ -145,15 +163,17 @@ def _suspects(state: ExchangeState, commands: Sequence[Command]) -> list[Command
 def is_narrow(remedy: Command) -> bool:
     """Whether a remedy costs only the request or the order of one member."""
     if remedy[0] == CommandKind.QUARANTINE_COMMANDS:
-        return bool(Group(*remedy[1]).session)
-    return bool(remedy[1] == Withdrawn.ORDER)
+        return bool(Group(*wire.read(QuarantineCommands, remedy).group).session)
+    return wire.read(WithdrawWork, remedy).subject == Withdrawn.ORDER
 
 
 def _quarantine_of(state: ExchangeState, command: Command, is_silent: bool) -> Command:
     """A group that stops the nodes for the second time is quarantined whole."""
     group = group_of(command)
     digest = WHOLE_GROUP if group in state.quarantine.groups else digest_of(command)
-    return int(CommandKind.QUARANTINE_COMMANDS), tuple(group), digest, is_silent
+    plain_group = group[:]
+    kind = CommandKind.QUARANTINE_COMMANDS
+    return wire.whole(QuarantineCommands(kind, plain_group, digest, is_silent))
 
 
 def _begun_work(state: ExchangeState) -> Iterator[list[Command]]:
@@ -194,19 +214,21 @@ def _withdrawal_of(order: Order) -> Command:
 
 
 def _withdrawal(subject: Withdrawn, session: str, order_id: int = 0) -> Command:
-    return int(CommandKind.WITHDRAW_WORK), int(subject), session, order_id
+    return wire.whole(WithdrawWork(CommandKind.WITHDRAW_WORK, int(subject), session, order_id))
 
 
 def remedy_text(state: ExchangeState, commands: Sequence[Command], remedy: Command) -> str:
     """What one of the `remedies` for this state and these commands does, for the operator."""
     if remedy[0] == CommandKind.QUARANTINE_COMMANDS:
-        _, group, digest, is_silent = remedy
-        what = Group(*group).describe()
+        quarantine = wire.read(QuarantineCommands, remedy)
+        group, digest = Group(*quarantine.group), quarantine.digest
+        what = group.describe()
         of_group = (each for each in _suspects(state, commands) if group_of(each) == group)
         met = next(each for each in of_group if digest in (WHOLE_GROUP, digest_of(each)))
         what = f"{what}{_values_text(met)}, and each repetition" if digest else f"every {what}"
-        return f"IGNORE without an answer: {what}" if is_silent else f"REJECT: {what}"
-    _, subject, name, order_id = remedy
+        return f"IGNORE without an answer: {what}" if quarantine.is_silent else f"REJECT: {what}"
+    withdrawal = wire.read(WithdrawWork, remedy)
+    subject, name, order_id = withdrawal.subject, withdrawal.session, withdrawal.order_id
     if subject == Withdrawn.ORDER:
         order = state.sessions[name].open_orders[order_id]
         return (

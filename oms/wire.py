@@ -143,7 +143,8 @@ def reader(command_class: type[_Record], *, may_omit: int = 0) -> Callable[[Comm
         len(full._fields) - absent: (full, defaults[len(defaults) - absent :])
         for absent in range(len(optional_fields(full)) + may_omit + 1)
     }
-    by_length[len(command_class._fields)] = command_class, ()
+    asked_for: Any = command_class
+    by_length[len(asked_for._fields)] = asked_for, ()
 
     def read_one(command: Command) -> _Record:
         try:

@@ -11,6 +11,7 @@ from dataclasses import dataclass, field
 from typing import Final, NamedTuple
 
 from replicated_exchange.matching.types import BUY
+from replicated_exchange.oms import wire
 from replicated_exchange.oms.events import (
     AccountBooked,
     BalancesStated,
@@ -45,12 +46,7 @@ _AWAY: Final = int(EventKind.ORDER_EXECUTED_AWAY)
 _BUSTED: Final = int(EventKind.EXECUTION_BUSTED)
 BOOKINGS: Final = (int(EventKind.ACCOUNT_BOOKED), int(EventKind.BOOKING_REPORTED))
 BALANCES: Final = (int(EventKind.BALANCES_STATED), int(EventKind.BALANCES_REPORTED))
-_ACCOUNT_AT: Final = {
-    **dict.fromkeys((_EXECUTED, _AWAY, _BUSTED), OrderExecuted._fields.index("account")),
-    **dict.fromkeys(BOOKINGS, AccountBooked._fields.index("account")),
-    **dict.fromkeys(BALANCES, BalancesStated._fields.index("account")),
-}
-KINDS: Final = frozenset(_ACCOUNT_AT)
+KINDS: Final = frozenset((_EXECUTED, _AWAY, _BUSTED, *BOOKINGS, *BALANCES))
 """The kinds of the events that a statement needs."""
 
 
@@ -94,22 +90,43 @@ def trade_note(order_name: str, venue: str) -> str:
 def movements(event: Event) -> list[Movement]:
     """The changes that an execution, a bust or a booking makes to its account. A fee is a movement
     of its own. Other events make none."""
+    return _movements(_read(event))
+
+
+def _read(
+    event: Event,
+) -> AccountBooked | BalancesStated | OrderExecuted | OrderExecutedAway | ExecutionBusted | None:
+    """An event that a statement uses. A session's copy has the fields of its original."""
     kind = event[0]
+    if kind == _EXECUTED:
+        return wire.read(OrderExecuted, event)
     if kind in BOOKINGS:
-        booked = AccountBooked(*event)
-        reason = BookingReason(booked.reason).name.lower()
-        moved = booked.amount, booked.symbol, booked.quantity, 0
-        return [Movement(reason, *moved, booked.number, booked.reference, booked.note)]
+        return wire.read(AccountBooked, event)
+    if kind in BALANCES:
+        return wire.read(BalancesStated, event)
     if kind == _AWAY:
-        fill = OrderExecutedAway(*event)
-        fields = fill._asdict() | {"cl_ord_id": trade_note(fill.cl_ord_id, fill.venue)}
-        kind, event = _EXECUTED, tuple(fields.get(name, ()) for name in OrderExecuted._fields)
-    if kind not in (_EXECUTED, _BUSTED):
-        return []
-    side = OrderExecuted(*event) if kind == _EXECUTED else ExecutionBusted(*event)
-    reason, sign = (PURCHASE if side.side == BUY else SALE, 1) if kind == _EXECUTED else (BUST, -1)
+        return wire.read(OrderExecutedAway, event)
+    return wire.read(ExecutionBusted, event) if kind == _BUSTED else None
+
+
+def _movements(record: wire.Record | None) -> list[Movement]:
+    if isinstance(record, AccountBooked):
+        reason = BookingReason(record.reason).name.lower()
+        moved = record.amount, record.symbol, record.quantity, 0
+        return [Movement(reason, *moved, record.number, record.reference, record.note)]
+    if isinstance(record, OrderExecuted | OrderExecutedAway | ExecutionBusted):
+        return _movements_of_trade(record)
+    return []
+
+
+def _movements_of_trade(
+    side: OrderExecuted | OrderExecutedAway | ExecutionBusted,
+) -> list[Movement]:
+    reason, sign = PURCHASE if side.side == BUY else SALE, 1
+    if isinstance(side, ExecutionBusted):
+        reason, sign = BUST, -1
     quantity = sign * (side.last_qty if side.side == BUY else -side.last_qty)
-    note = trade_note(side.cl_ord_id, getattr(side, "venue", ""))
+    note = trade_note(side.cl_ord_id, "" if isinstance(side, OrderExecuted) else side.venue)
     price, names = side.last_price, (0, side.match_number, note)
     found = [Movement(reason, -quantity * price, side.symbol, quantity, price, *names)]
     if side.fee:
@@ -176,16 +193,15 @@ class Statement:
 
     def take(self, seq: int, time_ns: int, event: Event) -> list[Line]:
         """Return the lines of the next event. Other accounts' events and copies make none."""
-        kind = event[0]
-        if kind not in _ACCOUNT_AT or event[_ACCOUNT_AT[kind]] != self.account:
+        record = _read(event)
+        if record is None or record.account != self.account:
             return []
-        if kind in BALANCES:
-            stated = BalancesStated(*event)
-            shares = (row[:2] for row in stated.positions)
-            is_opening = stated.occasion == Occasion.OPENING
-            facts = stated.cash, shares, stated.remaining
+        if isinstance(record, BalancesStated):
+            shares = (row[:2] for row in record.positions)
+            is_opening = record.occasion == Occasion.OPENING
+            facts = record.cash, shares, record.remaining
             return self.take_balances(seq, time_ns, *facts, is_opening=is_opening)
-        moved = movements(event)
+        moved = _movements(record)
         if booking := moved[0].booking:
             if booking <= self.last_booking:
                 return []

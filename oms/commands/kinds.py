@@ -22,11 +22,6 @@ def as_tuples(value: Any) -> Any:
     return tuple([as_tuples(each) if isinstance(each, _SEQUENCES) else each for each in value])
 
 
-def split_account(command: Command, fields: tuple[str, ...]) -> tuple[Command, str]:
-    """A command with these fields, and the account with which it may end ("": none)."""
-    return (command[:-1], command[-1]) if len(command) > len(fields) else (command, "")
-
-
 class CommandKind(IntEnum):
     """First field of a command; the numbers are part of the log format."""
 

@@ -26,7 +26,6 @@ _FROM_OUTSIDE: Final = frozenset(
         *("TRANSFER", "REVERSAL", "CORRECTION", "PARTITION_MOVE"),
     )
 )
-_REASON: Final = AccountBooked._fields.index("reason")
 
 
 def is_from_outside(reason: int) -> bool:
@@ -37,7 +36,8 @@ def is_from_outside(reason: int) -> bool:
 def needs_confirmation(event: tuple[Any, ...]) -> bool:
     """Whether the nodes may wait for a statement of the ledger that follows this event."""
     if event[0] == EventKind.ACCOUNT_BOOKED:
-        return not is_from_outside(event[_REASON]) and event[_REASON] != BookingReason.ALLOCATION
+        reason = AccountBooked._make(event).reason
+        return not is_from_outside(reason) and reason != BookingReason.ALLOCATION
     return event[0] in CONFIRMED_KINDS
 
 

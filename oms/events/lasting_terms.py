@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from itertools import takewhile
 from typing import (
     Any,
     Final,
@@ -39,7 +40,7 @@ _REPORTS_WITH_LASTING_TERMS: Final[dict[EventKind, Any]] = {
 
 
 BEFORE_TERMS: Final[dict[int, tuple[Any, ...]]] = {
-    int(kind): tuple(map(event._field_defaults.get, event._fields[: event._fields.index("terms")]))
+    int(kind): tuple(map(event._field_defaults.get, takewhile("terms".__ne__, event._fields)))
     for kind, event in _REPORTS_WITH_LASTING_TERMS.items()
 }
 """For events that carry terms only when every report needs them: default values, by position, of

@@ -5,7 +5,7 @@ from __future__ import annotations
 import inspect
 from collections.abc import Mapping
 from types import UnionType
-from typing import Any, Final, get_args, get_origin, get_type_hints
+from typing import Any, Final, TypedDict, get_args, get_origin, get_type_hints
 
 from replicated_exchange.oms.attribution import attribution_of
 from replicated_exchange.oms.events import Event, EventKind, OrderAccepted, OrderRejected
@@ -14,7 +14,7 @@ from replicated_exchange.oms.linked_orders import Link
 from replicated_exchange.oms.sources import Source, source_of
 from replicated_exchange.oms.terms import Terms
 
-_PLAIN_TYPES: Final[dict[Any, dict[str, Any]]] = {
+_PLAIN_TYPES: Final[dict[object, dict[str, object]]] = {
     int: {"type": "integer"},
     bool: {"type": "boolean"},
     str: {"type": "string"},
@@ -48,6 +48,18 @@ _ATTRIBUTION: Final = {
     "source": {"type": "object", "properties": dict.fromkeys(Source._fields, _PLAIN_TYPES[str])},
 }
 """The fields that are made of the memo of a new order. Empty ones are left out."""
+
+
+EventSchema = TypedDict(
+    "EventSchema",
+    {
+        "description": str,
+        "x-category": str,
+        "type": str,
+        "properties": dict[str, Mapping[str, object]],
+        "required": list[str],
+    },
+)
 
 
 def as_json(event: Event) -> dict[str, Any]:
@@ -85,7 +97,7 @@ def _plain(value: object) -> object:
     return value.hex() if isinstance(value, bytes) else value
 
 
-def json_schema() -> dict[str, Any]:
+def json_schema() -> dict[str, object]:
     """The schema of the results of `as_json`. Later releases may add fields and types."""
     rows = [row for row in EVENT_TYPES.values() if row.category is not Category.SECRET]
     return {
@@ -106,10 +118,10 @@ def json_schema() -> dict[str, Any]:
     }
 
 
-def schema_of(row: EventType) -> dict[str, Any]:
+def schema_of(row: EventType) -> EventSchema:
     """The schema of one type of event."""
     hints = get_type_hints(row.tuple_class)
-    properties = {"type": {"const": row.name}} | {
+    properties: dict[str, Mapping[str, object]] = {"type": {"const": row.name}} | {
         name: _OBJECTS.get(name) or _schema_of_type(hints[name])
         for name in row.tuple_class._fields[1:]
     }
@@ -122,7 +134,7 @@ def schema_of(row: EventType) -> dict[str, Any]:
     }
 
 
-def _schema_of_type(hint: Any) -> dict[str, Any]:
+def _schema_of_type(hint: object) -> Mapping[str, object]:
     inner = get_args(hint)
     if get_origin(hint) is UnionType:
         return {"anyOf": [_schema_of_type(each) for each in inner]}

@@ -7,28 +7,24 @@ therefore supplies everything that a request leaves out.
 from __future__ import annotations
 
 from itertools import islice
-from typing import Final, TypeVar
+from typing import Final
 
 from replicated_exchange.matching.stop_orders import trail_distance
 from replicated_exchange.matching.types import BUY, MARKET, SELL, WAITING, TimeInForce
+from replicated_exchange.oms import wire
 from replicated_exchange.oms.commands import (
     WHOLE_POSITION,
-    AllocateShares,
     CancelOrderById,
     ChangeOrder,
-    ClosePosition,
-    Command,
     CommandKind,
-    EnterNotionalOrder,
-    EnterOrder,
+    FullClosePosition,
+    FullEnterOrder,
     QueryAccountOrders,
 )
 from replicated_exchange.oms.events import (
     CancelReason,
     CancelRejectedResponseTo,
     Event,
-    EventKind,
-    OrdStatus,
     RejectReason,
 )
 from replicated_exchange.oms.handlers.orders import enter_late_order, enter_order, refuse_order
@@ -51,38 +47,18 @@ _BY_PERCENT: Final = int(Instruction.TRAIL_PERCENT)
 _NO_NAME: Final = "NONE"
 """OrigClOrdID in the refusal for an unknown order, as FIX has it."""
 
-Named = TypeVar(
-    "Named",
-    AllocateShares,
-    CancelOrderById,
-    ChangeOrder,
-    ClosePosition,
-    EnterNotionalOrder,
-    QueryAccountOrders,
-)
 
-
-def with_names(command_class: type[Named], command: Command) -> Named:
-    if len(command) != len(command_class._fields):
-        raise ValueError(f"wrong number of values to unpack: {command!r}")
-    return command_class(*command)
-
-
-def cancel_order_by_id(state: ExchangeState, command: Command) -> list[Event]:
-    asked = with_names(CancelOrderById, command)
+def cancel_order_by_id(state: ExchangeState, asked: CancelOrderById) -> list[Event]:
     order = _find(state, asked)
     if not isinstance(order, Order):
-        return [refused(state, asked, CancelRejectedResponseTo.CANCEL, order)]
+        return [refused(state, asked, order)]
     return cancel_open_order(state, order, int(CancelReason.USER), asked.cl_ord_id)
 
 
-def change_order(state: ExchangeState, command: Command) -> list[Event]:
-    asked = with_names(ChangeOrder, command)
+def change_order(state: ExchangeState, asked: ChangeOrder) -> list[Event]:
     order = _find(state, asked)
     result = _change(state, order, asked) if isinstance(order, Order) else order
-    if isinstance(result, list):
-        return result
-    return [(*refused(state, asked, CancelRejectedResponseTo.REPLACE, result), asked.memo)]
+    return result if isinstance(result, list) else [refused(state, asked, result)]
 
 
 def _change(state: ExchangeState, order: Order, asked: ChangeOrder) -> list[Event] | Refusal:
@@ -194,23 +170,36 @@ def _known(session: Session | None, order_id: int) -> Order | None:
     return session.known_order(order_id) if session is not None and 0 < order_id < 2**63 else None
 
 
-def refused(
-    state: ExchangeState,
-    asked: CancelOrderById | ChangeOrder,
-    response_to: CancelRejectedResponseTo,
-    refusal: Refusal,
-) -> Event:
+def refused(state: ExchangeState, asked: CancelOrderById | ChangeOrder, refusal: Refusal) -> Event:
+    """CancelRejected. That of a change has the memo, even an empty one."""
     order = _known(state.sessions.get(asked.session), asked.order_id)
-    known = _NO_NAME, 0, "", "", int(OrdStatus.REJECTED)
-    if order is not None:
-        known = order.cl_ord_id, order.order_id, order.account, order.symbol, order.ord_status
-    head = int(EventKind.CANCEL_REJECTED), asked.session, asked.cl_ord_id
-    return (*head, *known, int(response_to), *reports.reason_fields(refusal))
+    names = asked.session, asked.cl_ord_id, _NO_NAME if order is None else order.cl_ord_id
+    if isinstance(asked, ChangeOrder):
+        answer = reports.cancel_rejected(*names, order, CancelRejectedResponseTo.REPLACE, refusal)
+        return wire.whole(answer._replace(memo=asked.memo))
+    answer = reports.cancel_rejected(*names, order, CancelRejectedResponseTo.CANCEL, refusal)
+    return wire.trimmed(answer)
 
 
-def close_position(state: ExchangeState, command: Command) -> list[Event]:
-    has_memo = len(command) > len(ClosePosition._fields)
-    asked = with_names(ClosePosition, command[:-1] if has_memo else command)
+def closing_order(asked: FullClosePosition, side: int, quantity: int) -> FullEnterOrder:
+    """The market order that a ClosePosition stands for."""
+    return FullEnterOrder(
+        CommandKind.ENTER_ORDER,
+        asked.session,
+        asked.msg_seq_num,
+        account="",
+        cl_ord_id=asked.cl_ord_id,
+        symbol=asked.symbol,
+        side=side,
+        order_type=MARKET,
+        time_in_force=asked.time_in_force,
+        quantity=quantity,
+        price=0,
+        memo=asked.memo,
+    )
+
+
+def close_position(state: ExchangeState, asked: FullClosePosition) -> list[Event]:
     session, listing = state.sessions.get(asked.session), state.listings.get(asked.symbol)
     position = None
     if session is not None and session.guard is not None:
@@ -222,10 +211,7 @@ def close_position(state: ExchangeState, command: Command) -> list[Event]:
         quantity = min(abs(held), 2**63 - 1) * asked.percent // WHOLE_POSITION
         if asked.percent < WHOLE_POSITION:
             quantity -= quantity % listing.lot_size
-    head = int(CommandKind.ENTER_ORDER), asked.session, asked.msg_seq_num, "", asked.cl_ord_id
-    order: Command = EnterOrder(*head, asked.symbol, side, MARKET, asked.time_in_force, quantity, 0)
-    if has_memo:
-        order += (None, command[-1])
+    order = closing_order(asked, side, quantity)
     if asked.is_late:
         return enter_late_order(state, order)
     if session is None or listing is None:
@@ -241,8 +227,7 @@ def close_position(state: ExchangeState, command: Command) -> list[Event]:
     return enter_order(state, order)
 
 
-def query_account_orders(state: ExchangeState, command: Command) -> list[Event]:
-    asked = with_names(QueryAccountOrders, command)
+def query_account_orders(state: ExchangeState, asked: QueryAccountOrders) -> list[Event]:
     session = state.session_that_asks(asked.session, asked.msg_seq_num)
     if session is None:
         return []
@@ -256,8 +241,9 @@ def query_account_orders(state: ExchangeState, command: Command) -> list[Event]:
             after = min(max(asked.after_order_id, 0), state.last_order_reference_number)
             orders = list(islice(theirs.open_orders_after(after, "", account), ORDERS_PER_PAGE))
     if not orders:
-        nothing = reports.without_order(EventKind.ORDER_LISTED, asked.session, "", "", "", 0)
-        return [(*nothing, asked.request_id, 0, 0)]
+        return [
+            reports.no_order_listed(asked.session, asked.request_id, account="", symbol="", side=0)
+        ]
     return [
         reports.order_listed_to(asked.session, order, asked.request_id, len(orders), remaining)
         for order, remaining in zip(orders, reversed(range(len(orders))), strict=True)

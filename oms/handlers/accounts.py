@@ -10,6 +10,7 @@ from collections.abc import Iterable, Mapping
 from itertools import islice
 from typing import Any, Final, TypeVar
 
+from replicated_exchange.oms import wire
 from replicated_exchange.oms.accounts.ledger import AccountState, Ledger, Position, Security
 from replicated_exchange.oms.accounts.limit_sums import DaySums
 from replicated_exchange.oms.accounts.limits import (
@@ -27,30 +28,33 @@ from replicated_exchange.oms.accounts.limits import (
 from replicated_exchange.oms.accounts.quote_guard import QuoteGuard, QuoteRules, quote_problems
 from replicated_exchange.oms.accounts.statuses import Party
 from replicated_exchange.oms.commands import (
-    Command,
+    DescribeAccount,
     FullAdjustCash,
     FullAdjustPositions,
+    FullQueryAccount,
+    FullQueryPositions,
     FullTransferAssets,
     LocateShares,
     ProtectQuotes,
     QueryAccount,
-    QueryPositions,
     SetAccountTypes,
     SetLimits,
     SetSecurities,
     SetStatus,
     StartLedger,
-    split_account,
 )
 from replicated_exchange.oms.events import (
+    AccountReported,
     BookingReason,
     CashAdjusted,
     Event,
     EventKind,
     LimitsSet,
+    PositionListed,
     PositionsAdjusted,
 )
-from replicated_exchange.oms.handlers.queries import POSITION_UNITS, charge, in_parts
+from replicated_exchange.oms.events.parts import in_parts
+from replicated_exchange.oms.handlers.queries import POSITION_UNITS, charge
 from replicated_exchange.oms.price import format_amount
 from replicated_exchange.oms.state.exchange_state import ExchangeState
 from replicated_exchange.oms.state.reference_data import Account
@@ -400,77 +404,120 @@ def _security(state: ExchangeState, symbol: str) -> Security:
     return find("instrument", symbol, ledger_of(state).securities)
 
 
-_NOT_COUNTED: Final = False, 0, -1, 0, 0, 0, 0, 0, 0, 0, ()
-"""The fields of AccountReported from `is_counted` on, if there are no figures."""
-
-
-def query_account(state: ExchangeState, command: Command) -> list[Event]:
-    plain, named = split_account(command, QueryAccount._fields)
-    _, owner, msg_seq_num, request_id = plain
-    session = state.session_that_asks(owner, msg_seq_num)
+def query_account(state: ExchangeState, command: FullQueryAccount) -> list[Event]:
+    session = state.session_that_asks(command.session, command.msg_seq_num)
     if session is None:
         return []
-    house, name = int(AccountType.HOUSE), named or session.account.account
+    name = command.account or session.account.account
     if not session.trades_for(name):
-        head = (int(EventKind.ACCOUNT_REPORTED), owner, request_id, name, "")
-        return [(*head, house, int(Status.HALTED), *_NOT_COUNTED)]
+        return [wire.trimmed(_without_figures(command, name, "", int(Status.HALTED)))]
     account = session.mandate_for(name).account
-    status, _ = state.statuses.strictest(account.firm, account.account, owner, "")
+    status, _ = state.statuses.strictest(account.firm, account.account, command.session, "")
     status = max(status, int(state.kyc.of(account.account).status))
-    head = (int(EventKind.ACCOUNT_REPORTED), owner, request_id, account.account, account.firm)
+    report = _without_figures(command, account.account, account.firm, status)
     if state.ledger is None:
-        return [(*head, house, status, *_NOT_COUNTED)]
-    return _account_report(state, head, status, state.ledger.accounts[account.account])
+        return [wire.trimmed(report)]
+    return _with_figures(state, report, state.ledger.accounts[account.account])
 
 
-def query_description(state: ExchangeState, command: Command) -> list[Event]:
-    _, owner, msg_seq_num, request_id = command
-    session = state.session_that_asks(owner, msg_seq_num)
+def _without_figures(query: QueryAccount, name: str, firm: str, status: int) -> AccountReported:
+    return AccountReported(
+        EventKind.ACCOUNT_REPORTED,
+        query.session,
+        query.request_id,
+        name,
+        firm,
+        account_type=int(AccountType.HOUSE),
+        status=status,
+        is_counted=False,
+        cash=0,
+        available=-1,
+        equity=0,
+        equity_before=0,
+        margin=0,
+        bought_value=0,
+        sold_value=0,
+        order_count=0,
+        remaining=0,
+        positions=(),
+    )
+
+
+def query_description(state: ExchangeState, command: DescribeAccount) -> list[Event]:
+    session = state.session_that_asks(command.session, command.msg_seq_num)
     if session is None:
         return []
     positions = () if session.guard is None else session.guard.account.positions.values()
     held = [each for each in positions if each.quantity]
     charge(state, len(held))
-    return describe_account(state, owner, request_id, held)
+    return describe_account(state, command.session, command.request_id, held)
 
 
-def query_positions(state: ExchangeState, command: Command) -> list[Event]:
-    plain, account = split_account(command, QueryPositions._fields)
-    _, owner, msg_seq_num, request_id, symbol = plain
-    session = state.session_that_asks(owner, msg_seq_num)
+def query_positions(state: ExchangeState, command: FullQueryPositions) -> list[Event]:
+    """The first event has no position, and gives their number: -1 if that is not known."""
+    session = state.session_that_asks(command.session, command.msg_seq_num)
     if session is None:
         return []
-    account = account or session.account.account
+    account = command.account or session.account.account
     firm = session.account.firm if session.trades_for(account) else ""
-    head = (int(EventKind.POSITION_LISTED), owner, request_id, account, firm)
+    head = PositionListed(
+        EventKind.POSITION_LISTED,
+        command.session,
+        command.request_id,
+        account,
+        firm,
+        account_type=int(AccountType.HOUSE),
+        symbol="",
+        quantity=0,
+        cost=0,
+        mark=0,
+        previous_close=0,
+        total=-1,
+        remaining=0,
+    )
     if state.ledger is None or not firm:
-        return [(*head, int(AccountType.HOUSE), "", 0, 0, 0, 0, -1, 0)]
+        return [wire.trimmed(head)]
     of_account = state.ledger.accounts[account]
     positions = of_account.positions
-    asked = positions.keys() & {symbol} if symbol else positions
+    asked = positions.keys() & {command.symbol} if command.symbol else positions
     found = [name for name in asked if positions[name].quantity]
     held = sorted(found)[:POSITIONS_LISTED]
     charge(state, len(found) // 2)
-    kind, total = of_account.account_type, len(held)
-    omitted = (len(found) - total,) if len(found) > total and state.rules.bounds_queries else ()
-    events: list[Event] = [(*head, kind, "", 0, 0, 0, 0, total, total, *omitted)]
+    total = len(held)
+    omitted = len(found) - total if state.rules.bounds_queries else 0
+    head = head._replace(account_type=of_account.account_type, total=total)
+    events = [wire.trimmed(head._replace(remaining=total, omitted=omitted))]
     for place, name in enumerate(held, 1):
-        position = of_account.positions[name]
-        prices = (position.mark, state.closing_price(state.listings[name]))
-        facts = (name, clamped(position.quantity), clamped(position.cost), *prices)
-        events.append((*head, kind, *facts, total, total - place))
+        position = positions[name]
+        listed = head._replace(
+            symbol=name,
+            quantity=clamped(position.quantity),
+            cost=clamped(position.cost),
+            mark=position.mark,
+            previous_close=state.closing_price(state.listings[name]),
+            remaining=total - place,
+        )
+        events.append(wire.trimmed(listed))
     return events
 
 
-def _account_report(
-    state: ExchangeState, head: Event, status: int, account: AccountState
+def _with_figures(
+    state: ExchangeState, report: AccountReported, account: AccountState
 ) -> list[Event]:
     # Exposure limits also compute an account's need, but only this account type must cover it.
     margin = need_of(account, state.rules) if account.account_type == AccountType.MARGIN else 0
-    available = available_to_buy(state, account)
-    before = account.equity - daily_result(state, account)
-    money = account.cash, available, account.equity, before, margin
-    sums = map(clamped, (*money, account.bought_value, account.sold_value))
+    report = report._replace(
+        account_type=account.account_type,
+        is_counted=True,
+        cash=clamped(account.cash),
+        available=clamped(available_to_buy(state, account)),
+        equity=clamped(account.equity),
+        equity_before=clamped(account.equity - daily_result(state, account)),
+        margin=clamped(margin),
+        bought_value=clamped(account.bought_value),
+        sold_value=clamped(account.sold_value),
+        order_count=account.order_count,
+    )
     rows = []
     for symbol, each in sorted(account.positions.items()):
         held = clamped(each.quantity), clamped(each.cost), clamped(each.paid)
@@ -478,9 +525,23 @@ def _account_report(
         if any(held + active):  # a position may have only a locate
             rows.append((symbol, *held, each.mark, *active))
     charge(state, POSITION_UNITS * len(rows))
-    facts = account.account_type, status, True, *sums, account.order_count
-    parts = in_parts((*head, *facts), rows, POSITIONS_PER_EVENT)
-    if not state.rules.calls_accounts:
-        return parts
-    credit = credit_facts(state, account)
-    return [(*part, *credit) for part in parts]
+    last_field = "positions"
+    if state.rules.calls_accounts:
+        credit = credit_facts(state, account)
+        last_field = credit.last_field
+        report = report._replace(
+            maintenance=credit.maintenance,
+            buying_power=credit.buying_power,
+            initial_bps=credit.initial_bps,
+            withdrawable=credit.withdrawable,
+            call=credit.call,
+            unsettled=credit.unsettled,
+            own_margin=credit.own_margin,
+            moved=credit.moved,
+            withheld=credit.withheld,
+            figures=credit.figures,
+        )
+    return [
+        wire.up_to(report._replace(remaining=remaining, positions=some), last_field)
+        for some, remaining in in_parts(rows, POSITIONS_PER_EVENT)
+    ]

@@ -8,13 +8,13 @@ from collections.abc import Iterator
 from typing import Final
 
 from replicated_exchange.matching.types import BUY, SELL, Side
+from replicated_exchange.oms import wire
 from replicated_exchange.oms.accounts.ledger import Ledger, Position
 from replicated_exchange.oms.accounts.limits import AccountType, Scope, Status
 from replicated_exchange.oms.accounts.statuses import Party
-from replicated_exchange.oms.commands import AllocateShares, Command
-from replicated_exchange.oms.events import Event, EventKind, RejectReason
+from replicated_exchange.oms.commands import AllocateShares
+from replicated_exchange.oms.events import AllocationAnswered, Event, EventKind, RejectReason
 from replicated_exchange.oms.events.clearing import AllocationRefusal as Why
-from replicated_exchange.oms.handlers.account_orders import with_names
 from replicated_exchange.oms.handlers.queries import charge
 from replicated_exchange.oms.price import format_exactly, format_price
 from replicated_exchange.oms.settlement_dates import date_text, is_date
@@ -56,20 +56,17 @@ class _RefusedError(Exception):
         self.refusal = refusal
 
 
-def symbol_of_allocation(state: ExchangeState, session: Session, command: Command) -> str:
+def symbol_of_allocation(state: ExchangeState, session: Session, asked: AllocateShares) -> str:
     """The instrument for which the command must wait, as far as it is known without a search."""
-    asked = with_names(AllocateShares, command)
     named = session.names.target(asked.orders[0][1]) if asked.orders else None
     return named.symbol if isinstance(named, Order) else asked.symbol
 
 
-def allocate_shares(state: ExchangeState, command: Command) -> list[Event]:
-    asked = with_names(AllocateShares, command)
+def allocate_shares(state: ExchangeState, asked: AllocateShares) -> list[Event]:
     session = state.session_that_asks(asked.session, asked.msg_seq_num)
     if session is None:
         return []
-    head = int(EventKind.ALLOCATION_ANSWERED), session.name, asked.alloc_id
-    digest = digest_of(*asked[3:])
+    digest = _digest_of(asked)
     name = account_of_allocation(state, session, asked)
     known = state.clearing.allocations.get(name, {}).get(asked.alloc_id)
     events: list[Event] = []
@@ -82,9 +79,44 @@ def allocate_shares(state: ExchangeState, command: Command) -> list[Event]:
             text = f"the id {asked.alloc_id} belongs to another allocation: choose a new one"
             raise _RefusedError(Why.DUPLICATE_ID, text)
     except _RefusedError as error:
-        return [(*head, int(error.refusal), str(error), False, state.dates.date, "", 0, 0, ())]
-    facts = allocation.symbol, allocation.side, allocation.avg_price, allocation.shares
-    return [*events, (*head, 0, "", known is not None, current_date(state), *facts)]
+        return [refused(state, asked, error.refusal, str(error))]
+    answer = AllocationAnswered(
+        EventKind.ALLOCATION_ANSWERED,
+        asked.session,
+        asked.alloc_id,
+        refusal=0,
+        text="",
+        is_repeated=known is not None,
+        trade_date=current_date(state),
+        symbol=allocation.symbol,
+        side=allocation.side,
+        avg_price=allocation.avg_price,
+        shares=allocation.shares,
+    )
+    return [*events, wire.whole(answer)]
+
+
+def refused(state: ExchangeState, asked: AllocateShares, why: Why, text: str) -> Event:
+    answer = AllocationAnswered(
+        EventKind.ALLOCATION_ANSWERED,
+        asked.session,
+        asked.alloc_id,
+        refusal=int(why),
+        text=text,
+        is_repeated=False,
+        trade_date=state.dates.date,
+        symbol="",
+        side=0,
+        avg_price=0,
+        shares=(),
+    )
+    return wire.whole(answer)
+
+
+def _digest_of(asked: AllocateShares) -> bytes:
+    """A repetition may come from another session of the account, and has a new message number."""
+    of_the_attempt = "kind", "session", "msg_seq_num"
+    return digest_of(*(v for name, v in asked._asdict().items() if name not in of_the_attempt))
 
 
 def _allocate(

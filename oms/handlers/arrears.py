@@ -5,9 +5,16 @@ from __future__ import annotations
 
 from typing import Final
 
+from replicated_exchange.oms import wire
 from replicated_exchange.oms.accounts.limits import HIGHEST_VALUE
-from replicated_exchange.oms.commands import Command, CommandKind, SellOut
-from replicated_exchange.oms.events import BookingReason, Event, EventKind, SharesSoldOut
+from replicated_exchange.oms.commands import CommandKind, SellOut, StateDebts, StateLoans
+from replicated_exchange.oms.events import (
+    BookingReason,
+    Event,
+    EventKind,
+    LoanRefused,
+    SharesSoldOut,
+)
 from replicated_exchange.oms.events.clearing import OF_THE_LEDGER
 from replicated_exchange.oms.handlers.accounts import RefusedError, ledger_of, refuse_if
 from replicated_exchange.oms.handlers.clearing import book_close_out, check_close_out
@@ -21,40 +28,44 @@ PURCHASES_KEPT: Final = 1_000
 _LONGEST_CAUSE: Final = 300
 
 
-def state_debts(state: ExchangeState, command: Command) -> list[Event]:
+def state_debts(state: ExchangeState, command: StateDebts) -> list[Event]:
     """A statement that is older than the last one has no effect, and neither has an invalid row."""
-    _, session, event_seq, run_date, first, end, debts = command
     arrears, ledger = state.arrears, state.ledger
-    if session != OF_THE_LEDGER or ledger is None or event_seq < max(arrears.stated_seq, 1):
+    is_outdated = command.event_seq < max(arrears.stated_seq, 1)
+    if command.session != OF_THE_LEDGER or ledger is None or is_outdated:
         return []
-    arrears.stated_seq = event_seq
+    arrears.stated_seq = command.event_seq
+    first, end = command.first_account, command.end_account
     if not end:
-        arrears.run_date = run_date
+        arrears.run_date = command.run_date
     for name in [each for each in arrears.debts if first <= each and (not end or each < end)]:
         del arrears.debts[name]
         ledger.accounts[name].review()
-    for name, amount, date, purchases in debts:
+    for name, amount, date, purchases in command.debts:
         if name in ledger.accounts and 0 < amount <= HIGHEST_VALUE and is_date(date):
             arrears.debts[name] = Debt(amount, date, dict(purchases[:PURCHASES_KEPT]))
             ledger.accounts[name].review()
     return []
 
 
-def state_loans(state: ExchangeState, command: Command) -> list[Event]:
-    (_, session, time_ns, refused), arrears = command, state.arrears
-    if session != OF_THE_LEDGER or not arrears.judged_ns < time_ns:
+def state_loans(state: ExchangeState, command: StateLoans) -> list[Event]:
+    arrears = state.arrears
+    if command.session != OF_THE_LEDGER or not arrears.judged_ns < command.time_ns:
         return []
-    events: list[Event] = []
-    for row in refused[-REFUSALS_KEPT:]:
-        if row[0] > arrears.judged_ns:
-            arrears.refused_loans[row[:5]] = cause = row[5][:_LONGEST_CAUSE]
-            events.append((int(EventKind.LOAN_REFUSED), "", *row[:5], cause))
-    for loan in list(arrears.refused_loans)[:-REFUSALS_KEPT]:
-        del arrears.refused_loans[loan]
-    if events:
-        _allow_again(state, {digest_of(int(CommandKind.LEND_SHARES), *one[3:7]) for one in events})
-    arrears.judged_ns = time_ns
-    return events
+    refusals: list[LoanRefused] = []
+    for lent_ns, lender, borrower, symbol, quantity, problem in command.refused[-REFUSALS_KEPT:]:
+        if lent_ns > arrears.judged_ns:
+            loan = lent_ns, lender, borrower, symbol, quantity
+            arrears.refused_loans[loan] = cause = problem[:_LONGEST_CAUSE]
+            refusals.append(LoanRefused(EventKind.LOAN_REFUSED, "", *loan, cause))
+    for oldest in list(arrears.refused_loans)[:-REFUSALS_KEPT]:
+        del arrears.refused_loans[oldest]
+    if refusals:
+        kind = int(CommandKind.LEND_SHARES)
+        loans = ((one.lender, one.borrower, one.symbol, one.quantity) for one in refusals)
+        _allow_again(state, {digest_of(kind, *each) for each in loans})
+    arrears.judged_ns = command.time_ns
+    return [*map(wire.whole, refusals)]
 
 
 def _allow_again(state: ExchangeState, refused: set[bytes]) -> None:

@@ -2,15 +2,14 @@
 
 from __future__ import annotations
 
-from replicated_exchange.oms.commands import Command
+from replicated_exchange.oms.commands import StartAuditTree
 from replicated_exchange.oms.events import Event
 from replicated_exchange.oms.state.exchange_state import ExchangeState
 
 
-def start_audit_tree(state: ExchangeState, command: Command) -> list[Event]:
+def start_audit_tree(state: ExchangeState, command: StartAuditTree) -> list[Event]:
     """Two leaders may each give the command. Only the first one with its number counts."""
-    _, number, first_event_seq, salt_key = command
     trees = state.audit_trees
-    if number == len(trees.starts) + 1:
-        trees.starts += ((first_event_seq, salt_key),)
+    if command.number == len(trees.starts) + 1:
+        trees.starts += ((command.first_event_seq, command.salt_key),)
     return []

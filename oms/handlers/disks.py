@@ -2,17 +2,17 @@
 
 from __future__ import annotations
 
-from replicated_exchange.oms.commands import Command
-from replicated_exchange.oms.events import Event, EventKind
+from replicated_exchange.oms import wire
+from replicated_exchange.oms.commands import SetShortDisks
+from replicated_exchange.oms.events import Event, EventKind, ShortDisksSet
 from replicated_exchange.oms.state.exchange_state import ExchangeState
 
 
-def set_short_disks(state: ExchangeState, command: Command) -> list[Event]:
+def set_short_disks(state: ExchangeState, command: SetShortDisks) -> list[Event]:
     """The leader repeats the command until it is applied, so a copy has no event. O(sessions)."""
-    _, named = command
-    nodes = tuple(sorted(set(named)))
+    nodes = tuple(sorted(set(command.nodes)))
     if nodes == state.short_disks.nodes:
         return []
     state.short_disks.nodes = nodes
     state.note_short_disks()
-    return [(int(EventKind.SHORT_DISKS_SET), "", nodes)]
+    return [wire.whole(ShortDisksSet(EventKind.SHORT_DISKS_SET, "", nodes))]

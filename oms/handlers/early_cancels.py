@@ -15,10 +15,14 @@ from replicated_exchange.matching.types import SALES, SELL
 from replicated_exchange.oms.commands import (
     CHANNEL_BITS,
     HIGHEST_CHANNEL,
-    CancelOrders,
-    Command,
+    CancelList,
+    CancelOrder,
+    CancelOrderById,
+    CloseSession,
     CommandKind,
-    split_account,
+    FullCancelOrders,
+    MassCancel,
+    ReduceNumberedOrder,
 )
 from replicated_exchange.oms.events import CancelReason, Event
 from replicated_exchange.oms.handlers.orders import refusal_of_choice
@@ -30,56 +34,67 @@ from replicated_exchange.oms.trading.account_checks import refusal_of_account
 from replicated_exchange.oms.trading.cancels import refusal_of_one_more, start_cancel
 
 
-def cancels_by_name(state: ExchangeState, session: Session, command: Command) -> bool:
+def cancels_by_name(state: ExchangeState, session: Session, command: CancelOrder) -> bool:
     order = by_name(state, session, command)
-    return order is not None and order.is_resting and order.symbol == command[5]
+    return order is not None and order.is_resting and order.symbol == command.symbol
 
 
-def cancels_by_id(state: ExchangeState, session: Session, command: Command) -> bool:
+def cancels_by_id(state: ExchangeState, session: Session, command: CancelOrderById) -> bool:
     order = by_id(state, session, command)
     return order is not None and order.is_resting
 
 
-def reduces_to_nothing(state: ExchangeState, session: Session, command: Command) -> bool:
-    order = by_number(state, session, command) if command[4] == 0 else None
+def reduces_to_nothing(
+    state: ExchangeState, session: Session, command: ReduceNumberedOrder
+) -> bool:
+    order = by_number(state, session, command) if command.quantity == 0 else None
     return order is not None and order.is_resting
 
 
-def cancels_a_list(state: ExchangeState, session: Session, command: Command) -> bool:
-    return (session.name, command[3]) in state.lists.open
+def cancels_a_list(state: ExchangeState, session: Session, command: CancelList) -> bool:
+    return (session.name, command.list_id) in state.lists.open
 
 
-def close_session(state: ExchangeState, session: Session, command: Command) -> list[Event]:
+def close_session(state: ExchangeState, session: Session, command: CloseSession) -> list[Event]:
     """Cancel if this gateway holds the session, and no logon waits that would change that."""
-    name, gateway_id = session.name, command[2]
-    if not (session.is_open and session.cancel_on_disconnect and session.gateway_id == gateway_id):
+    is_held = session.is_open and session.gateway_id == command.gateway_id
+    if not (is_held and session.cancel_on_disconnect):
         return []
-    if (CommandKind.OPEN_SESSION,) in (each.request[:1] for each in state.waiting.queues[name]):
+    # The compiled core queues no logon, so the commands that it has left as bytes need no look.
+    waiting = (each.request for each in state.waiting.queues[session.name])
+    if any(
+        each[0] == CommandKind.OPEN_SESSION for each in waiting if each and isinstance(each, tuple)
+    ):
         return []
-    return start_cancel(state, CancelReason.SESSION_CLOSED, session=name, spares_lasting=True)
+    reason = CancelReason.SESSION_CLOSED
+    return start_cancel(state, reason, session=session.name, spares_lasting=True)
 
 
-def cancel_orders(state: ExchangeState, session: Session, command: Command) -> list[Event]:
-    plain, account = split_account(command, CancelOrders._fields)
-    _, _, _, cl_ord_id, symbol, side = plain
+def cancel_orders(state: ExchangeState, session: Session, command: FullCancelOrders) -> list[Event]:
+    symbol, side, account = command.symbol, command.side, command.account
     refusal = refusal_of_choice(state, symbol, side) or refusal_of_account(session, account)
-    if cl_ord_id in session.names or refusal:
+    if command.cl_ord_id in session.names or refusal:
         return []
     return _start(
         state, session, symbol=symbol, sides=SIDES_OF[side], account=session.only(account)
     )
 
 
-def mass_cancel(state: ExchangeState, session: Session, command: Command) -> list[Event]:
-    _, _, channel, number, symbol, side, group_id, only_channel, refusal, _, _ = command
-    is_new = channel >> CHANNEL_BITS == state.days_before and number > session.last_numbers.get(
-        channel & HIGHEST_CHANNEL, 0
-    )
-    if not is_new or refusal or refusal_of_choice(state, symbol, SELL if side in SALES else side):
+def mass_cancel(state: ExchangeState, session: Session, command: MassCancel) -> list[Event]:
+    is_of_today = command.channel >> CHANNEL_BITS == state.days_before
+    last_number = session.last_numbers.get(command.channel & HIGHEST_CHANNEL, 0)
+    if not is_of_today or command.number <= last_number or command.refusal:
         return []
-    sides = (side,) if side in SALES else SIDES_OF[side]
+    is_sale = command.side in SALES
+    if refusal_of_choice(state, command.symbol, SELL if is_sale else command.side):
+        return []
     return _start(
-        state, session, symbol=symbol, sides=sides, group_id=group_id, only_channel=only_channel
+        state,
+        session,
+        symbol=command.symbol,
+        sides=(command.side,) if is_sale else SIDES_OF[command.side],
+        group_id=command.group_id,
+        only_channel=command.only_channel,
     )
 
 

@@ -13,7 +13,7 @@ from contextlib import nullcontext
 from itertools import takewhile, zip_longest
 from typing import Final, TypeAlias
 
-from replicated_exchange.oms.commands import Command
+from replicated_exchange.oms.commands import ReleaseOrders
 from replicated_exchange.oms.events import Event
 from replicated_exchange.oms.state.exchange_state import ExchangeState
 from replicated_exchange.oms.state.fair_access import Access, Ticket, line_of
@@ -42,14 +42,13 @@ def next_release_ns(state: ExchangeState) -> int | None:
     return min(times, default=None)
 
 
-def release_orders(state: ExchangeState, command: Command, serve: Serve) -> list[Event]:
-    _, random_number, is_new_leader = command
-    if is_new_leader:
+def release_orders(state: ExchangeState, command: ReleaseOrders, serve: Serve) -> list[Event]:
+    if command.is_new_leader:
         for access in state.fair_access.waiting.values():
             _postpone(access, state.last_time_ns + access.wait_ns)
     if state.partitions.returned_ns:
         return []
-    return release_until(state, state.last_time_ns, random_number, serve)
+    return release_until(state, state.last_time_ns, command.random_number, serve)
 
 
 def release_until(

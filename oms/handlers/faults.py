@@ -9,7 +9,7 @@ counterparty's account has no fills, whatever a gateway asks for.
 from __future__ import annotations
 
 from itertools import count
-from typing import Final
+from typing import Final, NamedTuple
 
 from replicated_exchange.matching.types import (
     BUY,
@@ -19,12 +19,21 @@ from replicated_exchange.matching.types import (
     is_within,
     opposite_side,
 )
-from replicated_exchange.oms.commands import Command, CommandKind, EnterOrder
+from replicated_exchange.oms import wire
+from replicated_exchange.oms.commands import (
+    CommandKind,
+    EnterFilledOrder,
+    EnterOrder,
+    FullEnterFilledOrder,
+    FullEnterOrder,
+    ProvokeOrder,
+)
 from replicated_exchange.oms.events import (
     CancelReason,
     Event,
     EventKind,
     OrderExecuted,
+    OrderProvoked,
     OrderRejected,
     RejectReason,
 )
@@ -49,37 +58,74 @@ _IS_AT_MIDPOINT: Final = (
 _USE_A_QUIET_ONE: Final = "or use an instrument that nobody else trades"
 
 
-def provoke_order(state: ExchangeState, command: Command) -> list[Event]:
-    _, owner, fault_number, cl_ord_id, quantity, is_cancel = command
-    head = int(EventKind.ORDER_PROVOKED), owner, fault_number, cl_ord_id
+class _Outcome(NamedTuple):
+    """The shares that were traded or canceled and their price, or why there are none."""
+
+    quantity: int = 0
+    price: int = 0
+    problem: str = ""
+
+
+def provoke_order(state: ExchangeState, command: ProvokeOrder) -> list[Event]:
     try:
-        order = open_order(state, owner, cl_ord_id)
+        order = open_order(state, command.session, command.cl_ord_id)
         _check_free(state.listings[order.symbol])
-        if not is_cancel:
-            return _fill(state, head, order, quantity)
+        if not command.is_cancel:
+            return _fill(state, command, order, command.quantity)
     except RefusedError as problem:
-        return [(*head, 0, 0, worded(state.rules, str(problem)))]
-    canceled = (*head, order.leaves_qty, 0, "")
+        return [_provoked(command, _failure(state, problem))]
+    canceled = _provoked(command, _Outcome(order.leaves_qty))
     return [*cancel_open_order(state, order, int(CancelReason.SYSTEM)), canceled]
 
 
-def enter_filled_order(state: ExchangeState, command: Command) -> list[Event]:
+def enter_filled_order(state: ExchangeState, command: FullEnterFilledOrder) -> list[Event]:
     """The client's order is entered in any case. If it cannot rest, the counterparty's order must
     be in the book before it."""
-    _, owner, fault_number, quantity, *fields = command
-    entry: Command = (int(CommandKind.ENTER_ORDER), owner, *fields)
-    if len(entry) < len(EnterOrder._fields):
-        raise ValueError(f"not enough values to unpack in {command!r}")
-    asked = EnterOrder(*entry[: len(EnterOrder._fields)])
-    head = int(EventKind.ORDER_PROVOKED), owner, fault_number, asked.cl_ord_id
-    if asked.order_type in _NEVER_REST or asked.time_in_force in _AT_ONCE:
-        return _enter_against_an_offer(state, head, entry, asked, quantity)
-    events = enter_order(state, entry)
+    if command.order_type in _NEVER_REST or command.time_in_force in _AT_ONCE:
+        return _enter_against_an_offer(state, command)
+    events = enter_order(state, clients_order(command))
     try:
         _check_accepted(events)
-        return events + _fill(state, head, open_order(state, owner, asked.cl_ord_id), quantity)
+        order = open_order(state, command.session, command.cl_ord_id)
+        return events + _fill(state, command, order, command.fill_quantity)
     except RefusedError as problem:
-        return [*events, (*head, 0, 0, worded(state.rules, str(problem)))]
+        return [*events, _provoked(command, _failure(state, problem))]
+
+
+def clients_order(command: FullEnterFilledOrder) -> FullEnterOrder:
+    """The order of an EnterFilledOrder, as its client has sent it."""
+    return FullEnterOrder(
+        CommandKind.ENTER_ORDER,
+        command.session,
+        command.msg_seq_num,
+        command.account,
+        command.cl_ord_id,
+        command.symbol,
+        command.side,
+        command.order_type,
+        command.time_in_force,
+        command.quantity,
+        command.price,
+        command.terms,
+        command.memo,
+    )
+
+
+def _provoked(command: ProvokeOrder | EnterFilledOrder, outcome: _Outcome) -> Event:
+    provoked = OrderProvoked(
+        EventKind.ORDER_PROVOKED,
+        command.session,
+        command.fault_number,
+        command.cl_ord_id,
+        outcome.quantity,
+        outcome.price,
+        outcome.problem,
+    )
+    return wire.whole(provoked)
+
+
+def _failure(state: ExchangeState, problem: RefusedError) -> _Outcome:
+    return _Outcome(problem=worded(state.rules, str(problem)))
 
 
 def open_order(state: ExchangeState, owner: str, cl_ord_id: str) -> Order:
@@ -152,39 +198,40 @@ def _check_free(listing: Listing) -> None:
         raise RefusedError(f"{listing.symbol} is busy with a large order: try again")
 
 
-def _fill(state: ExchangeState, head: Event, order: Order, quantity: int) -> list[Event]:
+def _fill(
+    state: ExchangeState, command: ProvokeOrder | EnterFilledOrder, order: Order, quantity: int
+) -> list[Event]:
     """Raises RefusedError before it changes anything."""
     check_fill(state, order, quantity)
     terms = order.symbol, order.side, quantity or order.leaves_qty, order.price
     events = _enter_opposite(state, *terms, TimeInForce.IOC)
-    return [*events, (*head, *_outcome(events))]
+    return [*events, _provoked(command, _outcome(events))]
 
 
-def _enter_against_an_offer(
-    state: ExchangeState, head: Event, entry: Command, asked: EnterOrder, quantity: int
-) -> list[Event]:
+def _enter_against_an_offer(state: ExchangeState, command: FullEnterFilledOrder) -> list[Event]:
+    asked = clients_order(command)
+    quantity = command.fill_quantity
     try:
         if quantity > asked.quantity:
             raise RefusedError(f"order {asked.cl_ord_id} has only {asked.quantity:,} shares")
-        terms_given = entry[len(asked)] if len(entry) > len(asked) else None
-        if state.rules.has_midpoint_books and as_terms(terms_given or ()).in_midpoint_book:
+        if state.rules.has_midpoint_books and as_terms(asked.terms or ()).in_midpoint_book:
             raise RefusedError(f"order {asked.cl_ord_id} {_IS_AT_MIDPOINT}")
         price = _price_of_offer(_trading_listing(state, asked.symbol), asked)
     except RefusedError as problem:
-        return [*enter_order(state, entry), (*head, 0, 0, worded(state.rules, str(problem)))]
+        return [*enter_order(state, asked), _provoked(command, _failure(state, problem))]
     terms = asked.symbol, asked.side, quantity or asked.quantity, price
     events = _enter_opposite(state, *terms, TimeInForce.DAY)
     events += finish_instrument(state, asked.symbol)
-    entered = enter_order(state, entry)
+    entered = enter_order(state, asked)
     events += entered
     try:
         _check_accepted(entered)
         outcome = _outcome(events)
     except RefusedError as problem:
-        outcome = 0, 0, worded(state.rules, str(problem))
+        outcome = _failure(state, problem)
     if state.sessions[_PARTY].open_orders:
         events += start_cancel(state, CancelReason.SYSTEM, session=_PARTY, symbol=asked.symbol)
-    return [*events, (*head, *outcome)]
+    return [*events, _provoked(command, outcome)]
 
 
 def _price_of_offer(listing: Listing, asked: EnterOrder) -> int:
@@ -213,8 +260,19 @@ def _enter_opposite(
     session, number = state.sessions[_PARTY], state.last_order_reference_number + 1
     names = (f"TEST{number}{f'-{again}' if again else ''}" for again in count())
     name = next(each for each in names if each not in session.names)
-    kind = int(opposite_side(side)), int(OrderType.LIMIT), int(time_in_force)
-    entry = int(CommandKind.ENTER_ORDER), _PARTY, 0, "", name, symbol, *kind, quantity, price
+    entry = FullEnterOrder(
+        CommandKind.ENTER_ORDER,
+        _PARTY,
+        msg_seq_num=0,
+        account="",
+        cl_ord_id=name,
+        symbol=symbol,
+        side=int(opposite_side(side)),
+        order_type=int(OrderType.LIMIT),
+        time_in_force=int(time_in_force),
+        quantity=quantity,
+        price=price,
+    )
     return enter_order(state, entry)
 
 
@@ -223,19 +281,20 @@ def _check_accepted(events: list[Event]) -> None:
         raise RefusedError(f"the exchange has rejected the order ({_reason(events[0])})")
 
 
-def _outcome(events: list[Event]) -> tuple[int, int, str]:
-    """The shares that the counterparty has traded and their price, or why there are none. Its own
-    order has caused the first event."""
+def _outcome(events: list[Event]) -> _Outcome:
+    """The trades of the counterparty, whose own order has caused the first event."""
     if events[0][0] == EventKind.ORDER_REJECTED:
-        rejected = OrderRejected(*events[0])
+        rejected = wire.read(OrderRejected, events[0])
         terms = f"{rejected.quantity:,} shares at {format_price(rejected.price)}"
-        return 0, 0, f"the counterparty's order for {terms} is rejected ({_reason(events[0])})"
-    executed = int(EventKind.ORDER_EXECUTED), _PARTY
-    fills = [OrderExecuted(*each) for each in events if each[:2] == executed]
+        problem = f"the counterparty's order for {terms} is rejected ({_reason(events[0])})"
+        return _Outcome(problem=problem)
+    sides = (wire.read(OrderExecuted, one) for one in events if one[0] == EventKind.ORDER_EXECUTED)
+    fills = [each for each in sides if each.owner == _PARTY]
     if not fills:
-        return 0, 0, "the order's own terms, its account or a halt have prevented the trade"
-    return sum(each.last_qty for each in fills), fills[0].last_price, ""
+        problem = "the order's own terms, its account or a halt have prevented the trade"
+        return _Outcome(problem=problem)
+    return _Outcome(sum(each.last_qty for each in fills), fills[0].last_price)
 
 
-def _reason(event: Event) -> str:
-    return RejectReason(OrderRejected(*event).reason).name.lower().replace("_", " ")
+def _reason(rejection: Event) -> str:
+    return RejectReason(wire.read(OrderRejected, rejection).reason).name.lower().replace("_", " ")

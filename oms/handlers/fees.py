@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from replicated_exchange.oms import wire
 from replicated_exchange.oms.accounts.fee_rates import (
     ACCOUNTS_TOGETHER,
     MOST_TIERS,
@@ -13,8 +14,8 @@ from replicated_exchange.oms.accounts.fee_rates import (
 )
 from replicated_exchange.oms.accounts.fees import Fees
 from replicated_exchange.oms.accounts.limits import clamped
-from replicated_exchange.oms.commands import Command, SetFees
-from replicated_exchange.oms.events import Event, EventKind
+from replicated_exchange.oms.commands import QueryFees, SetFees
+from replicated_exchange.oms.events import Event, EventKind, FeesReported
 from replicated_exchange.oms.handlers.accounts import NOT_COUNTED, RefusedError, find
 from replicated_exchange.oms.state.exchange_state import ExchangeState
 from replicated_exchange.oms.trading.fee_changes import changes_of, put_in_force
@@ -68,18 +69,26 @@ def _usable(schedule: Schedule, when: str) -> Schedule:
     return schedule
 
 
-def query_fees(state: ExchangeState, command: Command) -> list[Event]:
-    _, owner, msg_seq_num, request_id = command
-    session = state.session_that_asks(owner, msg_seq_num)
+def query_fees(state: ExchangeState, command: QueryFees) -> list[Event]:
+    session = state.session_that_asks(command.session, command.msg_seq_num)
     if session is None:
         return []
-    name, guard = session.account.account, session.guard
-    fees, sums = Fees(), (0, 0, 0)
-    if guard is not None:
-        fees, account = guard.ledger.fees, guard.account
-        sums = account.fees_paid - account.fees_before, account.fees_paid, account.held_fees()
-    event: Event = (int(EventKind.FEES_REPORTED), owner, request_id, name)
-    for schedule in (fees.schedule, fees.next_schedule or fees.schedule):
-        tier = schedule.tier_of(name)
-        event += (tier, schedule.tariff(tier).rows())
-    return [(*event, *map(clamped, sums))]
+    name = session.account.account
+    fees = Fees() if session.guard is None else session.guard.ledger.fees
+    account = None if session.guard is None else session.guard.account
+    next_schedule = fees.next_schedule or fees.schedule
+    tier, next_tier = fees.schedule.tier_of(name), next_schedule.tier_of(name)
+    answer = FeesReported(
+        EventKind.FEES_REPORTED,
+        command.session,
+        command.request_id,
+        name,
+        tier=tier,
+        rates=fees.schedule.tariff(tier).rows(),
+        next_tier=next_tier,
+        next_rates=next_schedule.tariff(next_tier).rows(),
+        today=0 if account is None else clamped(account.fees_paid - account.fees_before),
+        total=0 if account is None else clamped(account.fees_paid),
+        held=0 if account is None else clamped(account.held_fees()),
+    )
+    return [wire.whole(answer)]

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final
 
+from replicated_exchange.oms import wire
 from replicated_exchange.oms.accounts.limits import (
     NO_LIMITS,
     Limits,
@@ -28,7 +29,13 @@ from replicated_exchange.oms.commands import (
     SetStatusAsFirm,
     UseKillSwitch,
 )
-from replicated_exchange.oms.events import Event, EventKind, StatusSet
+from replicated_exchange.oms.events import (
+    Event,
+    EventKind,
+    FirmRequestAnswered,
+    OperatorActed,
+    StatusSet,
+)
 from replicated_exchange.oms.events.firms import FirmRefusal
 from replicated_exchange.oms.events.users import TO_WEB_GATEWAYS
 from replicated_exchange.oms.handlers.accounts import (
@@ -49,7 +56,6 @@ from replicated_exchange.oms.trading.kill_switch import (
 )
 from replicated_exchange.oms.trading.limit_change_effects import breach_in
 
-_ANSWERED: Final = int(EventKind.FIRM_REQUEST_ANSWERED)
 _FIRM: Final = int(Setter.FIRM)
 _NOT_COUNTED: Final = "this exchange does not count cash and positions"
 
@@ -78,23 +84,23 @@ def _check_own(state: ExchangeState, firm: str, scope: int, name: str) -> None:
         raise _DeniedError(FirmRefusal.UNKNOWN_NAME, text)
 
 
-def change_firm_limits(state: ExchangeState, command: Command) -> list[Event]:
-    _, _, _, _, _, _, scope, name, values = command
+def change_firm_limits(state: ExchangeState, command: ChangeFirmLimits) -> list[Event]:
+    scope, name = command.scope, command.name
 
     def change(firm: str) -> tuple[Command, list[Event], str]:
         _check_own(state, firm, scope, name)
-        limits = _wanted_limits(state, scope, name, values)
-        head = int(CommandKind.SET_LIMITS), _FIRM, int(scope), name
-        events = set_limits(state, SetLimits(*head, tuple(limits)))
+        limits = _wanted_limits(state, scope, name, command.limits)
+        asked = SetLimits(CommandKind.SET_LIMITS, _FIRM, int(scope), name, tuple(command.limits))
+        events = set_limits(state, asked._replace(limits=tuple(limits)))
         events += watch_limits(state)  # before the answer, which reports a breach action
         done = f"the limits of {Party(scope, name, '').describe()} are set"
         if breach := breach_in(events):
             done += f"; {breach.describe()}"
         elif _loss_waits(state, scope, name):
             done += "; the day's loss is compared with its limit when the current revaluation ends"
-        return (*head, tuple(values)), events, done
+        return wire.whole(asked), events, done
 
-    return _carry_out(state, ChangeFirmLimits(*command), change)
+    return _carry_out(state, command, change)
 
 
 def _loss_waits(state: ExchangeState, scope: int, name: str) -> bool:
@@ -135,12 +141,12 @@ def _wanted_limits(
     return limits
 
 
-def use_kill_switch(state: ExchangeState, command: Command) -> list[Event]:
-    _, _, _, _, _, _, scope, name, symbol, status = command
+def use_kill_switch(state: ExchangeState, command: UseKillSwitch) -> list[Event]:
+    party = Party(int(command.scope), command.name, command.symbol)
+    status = command.status
 
     def change(firm: str) -> tuple[Command, list[Event], str]:
-        _check_own(state, firm, scope, name)
-        party = Party(int(scope), name, symbol)
+        _check_own(state, firm, party.scope, party.name)
         _check_status(state, party, status)
         halts = status == Status.HALTED
         locks = lock_halt(state, firm, party, sessions_of(state, party)) if halts else []
@@ -153,9 +159,10 @@ def use_kill_switch(state: ExchangeState, command: Command) -> list[Event]:
                 f"the firm has set {party.describe()} to {Status(status).name.lower()}, but the "
                 f"exchange keeps it {Status(other).name.lower()}"
             )
-        return (int(CommandKind.SET_STATUS_AS_FIRM), *party, int(status)), events, done
+        same = SetStatusAsFirm(CommandKind.SET_STATUS_AS_FIRM, *party, int(status))
+        return wire.whole(same), events, done
 
-    return _carry_out(state, UseKillSwitch(*command), change)
+    return _carry_out(state, command, change)
 
 
 def _check_status(state: ExchangeState, party: Party, status: int) -> None:
@@ -196,23 +203,33 @@ def _carry_out(
     command that has the same effect, its events and a sentence."""
     if request.session != TO_WEB_GATEWAYS:
         return []  # no other process has checked the user's credentials
-    head = _ANSWERED, TO_WEB_GATEWAYS, request.change_id
     firm = state.users.firm_of(request.user, request.generation)
     if not firm:
         text = f"{request.user} is not a risk user, or the login has ended"
-        return [(*head, int(FirmRefusal.NO_RISK_USER), text, 0)]
+        return [wire.trimmed(_answer(request, int(FirmRefusal.NO_RISK_USER), text))]
     try:
         command, events, done = change(firm)
     except _DeniedError as error:
-        return [(*head, int(error.refusal), str(error), 0)]
+        return [wire.trimmed(_answer(request, int(error.refusal), str(error)))]
     reason = request.reason[:REASON_LENGTH_MAX]
     action = FirmAction(state.last_time_ns, request.user, reason, command, firm)
     state.firm_actions.add(action)
-    acted = int(EventKind.OPERATOR_ACTED), "", request.user, reason, command, action.authority
+    kind = EventKind.OPERATOR_ACTED
+    acted = wire.whole(OperatorActed(kind, "", request.user, reason, command, action.authority))
+    answer = _answer(request, refusal=0, text=done)
     if breach := breach_in(events):
-        return [acted, *events, (*head, 0, done, breach.orders, int(breach.status))]
-    orders = StatusSet(*events[0]).orders if events[0][0] == EventKind.STATUS_SET else 0
-    return [acted, *events, (*head, 0, done, orders)]
+        answer = answer._replace(orders=breach.orders, breach_status=int(breach.status))
+        return [acted, *events, wire.whole(answer)]
+    if events[0][0] == EventKind.STATUS_SET:
+        answer = answer._replace(orders=wire.read(StatusSet, events[0]).orders)
+    return [acted, *events, wire.trimmed(answer)]
+
+
+def _answer(
+    request: ChangeFirmLimits | UseKillSwitch, refusal: int, text: str
+) -> FirmRequestAnswered:
+    kind = EventKind.FIRM_REQUEST_ANSWERED
+    return FirmRequestAnswered(kind, TO_WEB_GATEWAYS, request.change_id, refusal, text, orders=0)
 
 
 def set_status_as_firm(state: ExchangeState, command: SetStatusAsFirm) -> list[Event]:

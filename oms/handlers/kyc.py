@@ -5,16 +5,25 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final
 
+from replicated_exchange.oms import wire
 from replicated_exchange.oms.accounts.limits import Scope, Status
 from replicated_exchange.oms.accounts.statuses import Party
 from replicated_exchange.oms.commands import (
-    Command,
     FullSetKycStates,
     NotePersonalData,
     ReportKyc,
     SetKycRules,
 )
-from replicated_exchange.oms.events import Event, EventKind, KycRulesSet
+from replicated_exchange.oms.events import (
+    Event,
+    EventKind,
+    KycFindingReported,
+    KycReportAnswered,
+    KycRulesSet,
+    KycStateSet,
+    OperatorActed,
+    StatusSet,
+)
 from replicated_exchange.oms.events.kyc import (
     ADVERSE_STATES,
     CLOCK_TOLERANCE_S,
@@ -114,18 +123,15 @@ def submit_new_accounts(state: ExchangeState, names: Iterable[str]) -> list[Even
     return [event for name, record in restricted for event in put_record(state, name, record)]
 
 
-def report_kyc(state: ExchangeState, command: Command) -> list[Event]:
-    kind, session, report_id, delivery_id, account, kyc_state, time_ns = command
-    report = ReportKyc(kind, session, report_id, delivery_id, account, kyc_state, time_ns)
+def report_kyc(state: ExchangeState, report: ReportKyc) -> list[Event]:
     if report.session != TO_WEB_GATEWAYS:
         return []
-    answer = int(EventKind.KYC_REPORT_ANSWERED), TO_WEB_GATEWAYS, report.report_id
     if not state.kyc.has_provider:
-        return [(*answer, int(KycRefusal.NO_PROVIDER))]
+        return [_answer(report, KycRefusal.NO_PROVIDER)]
     if report.kyc_state in ADVERSE_STATES and state.rules.keeps_kyc_findings:
-        return _take_finding(state, report, answer)
+        return _take_finding(state, report)
     if refusal := _refusal_of(state, report):
-        return [(*answer, int(refusal))]
+        return [_answer(report, refusal)]
     record, now_ns = state.kyc.of(report.account), state.last_time_ns
     earlier = record.deliveries if record.reported_ns >= min(report.time_ns, now_ns) else ()
     record = record.with_result(int(report.kyc_state), now_ns)._replace(
@@ -134,31 +140,47 @@ def report_kyc(state: ExchangeState, command: Command) -> list[Event]:
         received_ns=now_ns,
     )
     events = put_record(state, report.account, record, report.delivery_id, int(report.kyc_state))
-    return [(*answer, 0), *events, *continue_cancels(state)]
+    return [_answer(report), *events, *continue_cancels(state)]
 
 
-def _take_finding(state: ExchangeState, report: ReportKyc, answer: Event) -> list[Event]:
+def _answer(report: ReportKyc, refusal: int = 0) -> Event:
+    kind = EventKind.KYC_REPORT_ANSWERED
+    return wire.whole(KycReportAnswered(kind, TO_WEB_GATEWAYS, report.report_id, int(refusal)))
+
+
+def _take_finding(state: ExchangeState, report: ReportKyc) -> list[Event]:
     """No time makes a finding outdated: a later result does not end it, and an operator who has
     decided before its arrival has not seen it."""
-    *_, delivery_id, name, kyc_state, result_ns = report
+    delivery_id = report.delivery_id
+    name = report.account
+    result_ns = report.time_ns
     if not (0 < len(delivery_id) <= LONGEST_DELIVERY_ID and 0 < len(name) <= LONGEST_ACCOUNT):
-        return [(*answer, int(KycRefusal.INVALID))]
+        return [_answer(report, KycRefusal.INVALID)]
     record, has_account = state.kyc.of(name), name in state.accounts
-    what = delivery_id, name, int(kyc_state)
+    what = delivery_id, name, int(report.kyc_state)
     finding = KycFinding(*what, state.last_time_ns, result_ns, has_account)
     # Under rules 5 the record has kept the ids of findings, too.
     is_old = delivery_id in record.deliveries and result_ns <= record.reported_ns
     if is_old or not state.kyc_findings.add(finding):
-        return [(*answer, int(KycRefusal.REPLAYED))]
-    acted = int(EventKind.OPERATOR_ACTED), "", *finding.action
-    before = record.state if has_account else NO_ACCOUNT
-    facts = name, finding.kyc_state, delivery_id, result_ns, before, record.decided_ns
-    reported = int(EventKind.KYC_FINDING_REPORTED), "", *facts
+        return [_answer(report, KycRefusal.REPLAYED)]
+    acted = wire.trimmed(OperatorActed(EventKind.OPERATOR_ACTED, "", *finding.action))
+    reported = wire.whole(
+        KycFindingReported(
+            EventKind.KYC_FINDING_REPORTED,
+            "",
+            name,
+            finding.kyc_state,
+            delivery_id,
+            result_ns,
+            state_before=record.state if has_account else NO_ACCOUNT,
+            decided_ns=record.decided_ns,
+        )
+    )
     if not has_account:  # only a command with an effect comes first: see with_overtaking
-        return [(*answer, 0), acted, reported, refusal_event(state.rules, finding.problem)]
+        return [_answer(report), acted, reported, refusal_event(state.rules, finding.problem)]
     record = record.with_result(finding.kyc_state, state.last_time_ns)
     events = put_record(state, name, record, delivery_id, finding.kyc_state)
-    return [acted, reported, *events, (*answer, 0), *continue_cancels(state)]
+    return [acted, reported, *events, _answer(report), *continue_cancels(state)]
 
 
 def _refusal_of(state: ExchangeState, report: ReportKyc) -> KycRefusal | None:
@@ -202,14 +224,15 @@ def put_record(
     counts = withdraw_orders(state, sessions, "", name) if is_stricter else [0] * len(sessions)
     if is_stricter and sessions and state.partitions.is_home:
         state.share_cancel(Canceled.ACCOUNT, name)
-    facts = name, record.state, delivery_id, sum(counts)
-    reported = () if result in (None, record.state) else (result,)
-    events: list[Event] = [(int(EventKind.KYC_STATE_SET), "", *facts, *reported)]
+    stated = KycStateSet(EventKind.KYC_STATE_SET, "", name, record.state, delivery_id, sum(counts))
+    if result is not None and result != record.state:
+        stated = stated._replace(reported_state=result)
+    events = [wire.trimmed(stated)]
     is_review = {before.status, record.status} == {Status.ACTIVE, Status.REDUCING}
 
     def told(status: Status) -> list[Event]:
         return [
-            (int(EventKind.STATUS_SET), session.name, *party, int(status), count)
+            wire.trimmed(StatusSet(EventKind.STATUS_SET, session.name, *party, int(status), count))
             for session, count in zip(sessions, counts, strict=True)
         ]
 

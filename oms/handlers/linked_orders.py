@@ -6,8 +6,23 @@ from collections.abc import Sequence
 from typing import Final
 
 from replicated_exchange.matching.types import LIMIT
-from replicated_exchange.oms.commands import Command, CommandKind, EnterLinkedOrders, Leg
-from replicated_exchange.oms.events import CancelReason, Event, OrdStatus, RejectReason
+from replicated_exchange.oms import wire
+from replicated_exchange.oms.commands import (
+    CancelList,
+    CommandKind,
+    EnterLinkedOrders,
+    FullEnterLinkedOrders,
+    FullEnterOrder,
+    Leg,
+    QueryList,
+)
+from replicated_exchange.oms.events import (
+    CancelReason,
+    Event,
+    OrderRejected,
+    OrdStatus,
+    RejectReason,
+)
 from replicated_exchange.oms.events.linked_orders import ListMember, ListOccasion, ListReported
 from replicated_exchange.oms.handlers.orders import duplicate_rejected, refusal_of_order, rejected
 from replicated_exchange.oms.linked_orders import ORDERS_OF, Link, LinkRole, OrderClass
@@ -40,8 +55,6 @@ from replicated_exchange.oms.trading.risk import Refusal, price_to_hold
 from replicated_exchange.oms.trading.special_trading import SpecialTrading
 
 _ENTRY, _TAKE_PROFIT, _STOP_LOSS = map(int, LinkRole)
-_LEGS: Final = EnterLinkedOrders._fields.index("legs")
-_ENTER_ORDER: Final = int(CommandKind.ENTER_ORDER)
 _ABOUT_MONEY: Final = (
     *(RejectReason.ORDER_VALUE_TOO_LARGE, RejectReason.BUYING_POWER),
     *(RejectReason.GROSS_VALUE_LIMIT, RejectReason.CONCENTRATION_LIMIT, RejectReason.SECTOR_LIMIT),
@@ -49,13 +62,12 @@ _ABOUT_MONEY: Final = (
 
 
 def enter_linked_orders(
-    state: ExchangeState, command: Command, refusal: Refusal | None = None
+    state: ExchangeState, command: FullEnterLinkedOrders, refusal: Refusal | None = None
 ) -> list[Event]:
     """With a `refusal` the orders are rejected without their checks."""
-    if len(command) == len(EnterLinkedOrders._fields):
-        command = (*command, False)
-    _, owner, msg_seq_num, list_id, order_class, rows, is_late, is_reported = command
-    legs = [Leg(*row) for row in rows]
+    owner, msg_seq_num = command.session, command.msg_seq_num
+    list_id, order_class = command.list_id, command.order_class
+    legs = [Leg(*row) for row in command.legs]
     links = [Link(list_id, int(order_class), role, 0) for role in _roles(order_class, legs)]
     session = state.session_that_asks(owner, msg_seq_num)
     if session is None:
@@ -63,12 +75,12 @@ def enter_linked_orders(
     if legs and (answer := _answer_to_repeat(state, session, msg_seq_num, legs, links)):
         return answer
     used = [leg.cl_ord_id for leg in legs if session.names.use(leg.cl_ord_id) is None]
-    if is_reported and not _use_list_id(state, session, list_id):
+    if command.is_reported and not _use_list_id(state, session, list_id):
         repeated = RejectReason.DUPLICATE_LIST_ID, list_id, ""
         status = list_reported(state, owner, list_id, ListOccasion.REPEATED, msg_seq_num)
         return [status, *_rejected_in(state, session, legs, links, repeated)]
     refusal = (RejectReason.DUPLICATE_CL_ORD_ID, used[0], "") if used else refusal
-    refusal = refusal or _refusal_of_request(state, session, order_class, legs, is_late)
+    refusal = refusal or _refusal_of_request(state, session, order_class, legs, command.is_late)
     first_id, orders, failed = state.last_order_reference_number + 1, [], None
     if refusal is None:
         orders = [
@@ -77,7 +89,7 @@ def enter_linked_orders(
         ]
         refusal, failed = _refusal_of_orders(state, session, orders, state.listings[legs[0].symbol])
     events: list[Event] = []
-    if is_reported:
+    if command.is_reported:
         _keep_list(state, session, list_id, legs, [] if refusal else orders)
         events.append(list_reported(state, owner, list_id, ListOccasion.ENTERED, msg_seq_num))
     if refusal is not None:
@@ -99,10 +111,7 @@ def _answer_to_repeat(
     links: Sequence[Link],
 ) -> list[Event]:
     """No events unless the first order repeats one of a day that has just ended."""
-    kept = [
-        repeats.repeated(state, session, msg_seq_num, leg.cl_ord_id, leg[2:8], leg.memo)
-        for leg in legs
-    ]
+    kept = [repeats.repeated(state, session, msg_seq_num, leg) for leg in legs]
     if kept[0] is None:
         return []
     if repeats.is_of_the_web(session):
@@ -118,14 +127,14 @@ def _answer_to_repeat(
     return [status, *(each.answer if each and each.answer else event for each, event in of_today)]
 
 
-def query_list(state: ExchangeState, command: Command) -> list[Event]:
-    _, owner, msg_seq_num, list_id = command
+def query_list(state: ExchangeState, command: QueryList | CancelList) -> list[Event]:
+    owner, msg_seq_num, list_id = command.session, command.msg_seq_num, command.list_id
     state.session_that_asks(owner, msg_seq_num)
     return [list_reported(state, owner, list_id, ListOccasion.QUERIED, msg_seq_num)]
 
 
-def cancel_list(state: ExchangeState, command: Command) -> list[Event]:
-    _, owner, msg_seq_num, list_id = command
+def cancel_list(state: ExchangeState, command: CancelList) -> list[Event]:
+    owner, msg_seq_num, list_id = command.session, command.msg_seq_num, command.list_id
     state.session_that_asks(owner, msg_seq_num)
     orders = open_orders_of(state, owner, list_id)
     events = cancel_open_orders(state, orders, int(CancelReason.USER))
@@ -157,10 +166,9 @@ def _keep_list(
         state.lists.end(session.name, list_id)
 
 
-def symbol_of_list(state: ExchangeState, session: Session, command: Command) -> str:
+def symbol_of_list(state: ExchangeState, session: Session, command: EnterLinkedOrders) -> str:
     """The instrument for which an EnterLinkedOrders may have to wait."""
-    legs = command[_LEGS]
-    return str(Leg(*legs[0]).symbol) if legs else ""
+    return Leg(*command.legs[0]).symbol if command.legs else ""
 
 
 def _roles(order_class: int, legs: Sequence[Leg]) -> list[int]:
@@ -176,7 +184,18 @@ def _order_of(
     state: ExchangeState, session: Session, leg: Leg, link: Link, number: int
 ) -> LinkedOrder:
     account, symbol = session.mandate_for(leg.account).account, state.listings[leg.symbol].symbol
-    order = LinkedOrder(number, session.name, leg.cl_ord_id, account.account, symbol, *leg[3:8])
+    order = LinkedOrder(
+        number,
+        session.name,
+        leg.cl_ord_id,
+        account.account,
+        symbol,
+        leg.side,
+        leg.order_type,
+        leg.time_in_force,
+        leg.quantity,
+        leg.price,
+    )
     terms = as_terms(leg.terms)
     is_held = link.order_class != OrderClass.OCO and link.role != _ENTRY
     values = terms, leg.price, 0, terms.stop_price, False
@@ -257,11 +276,29 @@ def _naming(
         price = price_to_hold(failed, state.listings[failed.symbol], state.rules)
         text += f", which has no limit and counts at {format_price(min(price, HIGHEST_PRICE))}"
     own = rejections[failed.order_id - failed.link.first_order_id]
-    return [each if each is own else (*each, text) for each in rejections]
+    return [each if each is own else _with_failed_order(each, text) for each in rejections]
 
 
-def _as_entry(owner: str, leg: Leg) -> Command:
-    return _ENTER_ORDER, owner, 0, leg.account, leg.cl_ord_id, *leg[2:]
+def _with_failed_order(rejection: Event, text: str) -> Event:
+    return wire.whole(wire.read(OrderRejected, rejection)._replace(failed_order=text))
+
+
+def _as_entry(owner: str, leg: Leg) -> FullEnterOrder:
+    return FullEnterOrder(
+        CommandKind.ENTER_ORDER,
+        owner,
+        msg_seq_num=0,
+        account=leg.account,
+        cl_ord_id=leg.cl_ord_id,
+        symbol=leg.symbol,
+        side=leg.side,
+        order_type=leg.order_type,
+        time_in_force=leg.time_in_force,
+        quantity=leg.quantity,
+        price=leg.price,
+        terms=leg.terms,
+        memo=leg.memo,
+    )
 
 
 def _all_rejected(
@@ -287,5 +324,5 @@ def _rejected_in(
     for place, leg in enumerate(legs):
         if isinstance(session.names.target(leg.cl_ord_id), Order):
             entry = _as_entry(session.name, leg)
-            (events[place],) = duplicate_rejected(state, session, entry, leg.cl_ord_id)
+            (events[place],) = duplicate_rejected(state, session, entry)
     return events

@@ -7,7 +7,13 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from replicated_exchange.oms.commands import Command, LinkUser, ResetFactor, SetRateClass
+from replicated_exchange.oms.commands import (
+    LinkUser,
+    ResetFactor,
+    SetFactor,
+    SetRateClass,
+    UseCode,
+)
 from replicated_exchange.oms.events import Event
 from replicated_exchange.oms.handlers.accounts import RefusedError
 from replicated_exchange.oms.handlers.users import (
@@ -31,30 +37,29 @@ def are_recovery_codes(digests: Sequence[bytes]) -> bool:
     return len(digests) <= RECOVERY_CODES and all(len(each) == DIGEST_BYTES for each in digests)
 
 
-def set_factor(state: ExchangeState, command: Command) -> list[Event]:
-    _, owner, name, generation, attempt_id, step, secret, digests = command
-    user = logged_in_user(state, owner, name, generation)
-    if user is None or not are_recovery_codes(digests):
+def set_factor(state: ExchangeState, command: SetFactor) -> list[Event]:
+    user = logged_in_user(state, command.session, command.name, command.generation)
+    if user is None or not are_recovery_codes(command.digests):
         return []
-    recovery = tuple(digests) if secret else ()
+    recovery = tuple(command.digests) if command.secret else ()
     if user.passkeys:  # they keep the recovery codes in use
-        recovery = tuple(digests) or user.recovery
-    user = user._replace(secret=secret, last_step=max(step, user.last_step), recovery=recovery)
-    return put_user(state, with_logins_ended(state, user), attempt_id)
+        recovery = tuple(command.digests) or user.recovery
+    last_step = max(command.step, user.last_step)
+    user = user._replace(secret=command.secret, last_step=last_step, recovery=recovery)
+    return put_user(state, with_logins_ended(state, user), command.attempt_id)
 
 
-def use_code(state: ExchangeState, command: Command) -> list[Event]:
-    _, owner, name, generation, attempt_id, step, key = command
-    user = logged_in_user(state, owner, name, generation)
+def use_code(state: ExchangeState, command: UseCode) -> list[Event]:
+    user = logged_in_user(state, command.session, command.name, command.generation)
     if user is None or not user.has_factor:
         return []
-    if key in user.recovery:
-        user = user._replace(recovery=tuple(each for each in user.recovery if each != key))
-    elif user.secret and not key and step > user.last_step:
-        user = user._replace(last_step=step)
+    if command.key in user.recovery:
+        user = user._replace(recovery=tuple(each for each in user.recovery if each != command.key))
+    elif user.secret and not command.key and command.step > user.last_step:
+        user = user._replace(last_step=command.step)
     else:
         return []
-    return put_user(state, user, attempt_id)
+    return put_user(state, user, command.attempt_id)
 
 
 def check_reset(state: ExchangeState, command: ResetFactor) -> User:

@@ -4,17 +4,27 @@ from __future__ import annotations
 
 from typing import Final, TypeAlias
 
+from replicated_exchange.oms import wire
 from replicated_exchange.oms.accounts.limits import Scope, Status
 from replicated_exchange.oms.accounts.statuses import Party
 from replicated_exchange.oms.commands import (
-    Command,
+    ClockTick,
     FullEndDay,
+    LoadReferenceData,
     PostponePhases,
+    ReopenMarket,
     ResumeTrading,
+    ScheduleTradingDay,
     SetProtection,
     SetTradingState,
 )
-from replicated_exchange.oms.events import CancelReason, Event, EventKind, TradingState
+from replicated_exchange.oms.events import (
+    CancelReason,
+    EmergencyClosed,
+    Event,
+    EventKind,
+    TradingState,
+)
 from replicated_exchange.oms.events.codes import DELISTING_REASON
 from replicated_exchange.oms.handlers.accounts import RefusedError
 from replicated_exchange.oms.handlers.routing import end_waits
@@ -68,13 +78,12 @@ Held: TypeAlias = tuple[int, str] | tuple[()]
 """The trading state and reason that override the schedule, or ()."""
 
 
-def clock_tick(state: ExchangeState, command: Command) -> list[Event]:
+def clock_tick(state: ExchangeState, command: ClockTick) -> list[Event]:
     """All due phases start in sequence, however late the tick is. Due orders expire by expire time,
     then in entry order. An order is gone before any phase that starts after its expire time, but
     takes part in an auction that ends exactly then. Price protection performs its due actions, and
     auction indications are published. A tick skips what the previous one has not finished.
     """
-    (_,) = command
     has = state.work.has
     events: list[Event] = []
     if state.lost_history.calls and lost_history.calls_are_over(state, state.last_time_ns):
@@ -194,8 +203,8 @@ def clock_is_due(state: ExchangeState, now_ns: int, places: range | None = None)
     return any(_indication_is_due(each, now_ns, CURRENT_RULES) for each in in_auctions)
 
 
-def load_reference_data(state: ExchangeState, command: Command) -> list[Event]:
-    _, instruments, accounts, sessions = command
+def load_reference_data(state: ExchangeState, command: LoadReferenceData) -> list[Event]:
+    instruments, accounts, sessions = command.instruments, command.accounts, command.sessions
     if state.is_loaded:
         return []
     problems = reference_data_problems(instruments, accounts, sessions)
@@ -303,7 +312,8 @@ def _hold(listing: Listing, held: Held, leaves_held: bool) -> None:
 def _report_emergency(turn: StageRun, symbol: str, reason: str, done: int) -> Stages:
     sessions = turn.state.sessions
     names = batch_of(turn, sessions, done, _NOTICE_UNITS)
-    turn.events += [(int(EventKind.EMERGENCY_CLOSED), name, symbol, reason) for name in names]
+    notices = (EmergencyClosed(EventKind.EMERGENCY_CLOSED, name, symbol, reason) for name in names)
+    turn.events += map(wire.whole, notices)
     done += len(names)
     return (
         (stage(StageKind.REPORT_EMERGENCY, symbol, reason, done),) if done < len(sessions) else ()
@@ -316,10 +326,9 @@ def _cancel_in_emergency(turn: StageRun, symbol: str) -> Stages:
     return ()
 
 
-def reopen_market(state: ExchangeState, command: Command) -> list[Event]:
+def reopen_market(state: ExchangeState, command: ReopenMarket) -> list[Event]:
     """It has a list of its own, because it must not wait for an operator's earlier change."""
-    _, call_ns = command
-    return submit(state, JobKind.INTERRUPT, (stage(StageKind.INTERRUPT_ALL, call_ns),))
+    return submit(state, JobKind.INTERRUPT, (stage(StageKind.INTERRUPT_ALL, command.call_ns),))
 
 
 def resume_trading(state: ExchangeState, command: ResumeTrading) -> list[Event]:
@@ -343,12 +352,15 @@ def _resume(turn: StageRun, symbol: str, reason: str) -> Stages:
     return (put(symbol, trading_state, reason),)
 
 
-def schedule_trading_day(state: ExchangeState, command: Command) -> list[Event]:
-    # Entries of rules 3 have no market hours.
-    _, date, phases, hours = (*command, ()) if len(command) == 3 else command
+def schedule_trading_day(state: ExchangeState, command: ScheduleTradingDay) -> list[Event]:
     day = state.trading_day
-    if day.gives_way_to(date):
-        state.trading_day = TradingDay(date, phases, date_before=day.last_date, market_hours=hours)
+    if day.gives_way_to(command.date):
+        state.trading_day = TradingDay(
+            command.date,
+            command.phases,
+            date_before=day.last_date,
+            market_hours=command.market_hours,
+        )
         if day.date and state.partitions.peers and state.rules.learns_missed_halts:
             state.trading_day.skip_if_ended(state.partitions.day_ended_ns)
     return []

@@ -12,9 +12,15 @@ from __future__ import annotations
 
 from typing import Final
 
+from replicated_exchange.oms import wire
 from replicated_exchange.oms.calendar import ZoneChange
-from replicated_exchange.oms.commands import Command, CommandKind, SetTimeZone, Settle
-from replicated_exchange.oms.events import Event, EventKind
+from replicated_exchange.oms.commands import (
+    CommandKind,
+    SetTimeZone,
+    Settle,
+    StartTradeDate,
+)
+from replicated_exchange.oms.events import Event, EventKind, TradeDateStarted
 from replicated_exchange.oms.handlers.accounts import RefusedError
 from replicated_exchange.oms.handlers.clearing import settle
 from replicated_exchange.oms.state.exchange_state import ExchangeState
@@ -59,8 +65,8 @@ def set_time_zone(state: ExchangeState, command: SetTimeZone) -> list[Event]:
     return []
 
 
-def start_trade_date(state: ExchangeState, command: Command) -> list[Event]:
-    _, zone, date, ends_ns = command
+def start_trade_date(state: ExchangeState, command: StartTradeDate) -> list[Event]:
+    zone, date, ends_ns = command.zone, command.date, command.ends_ns
     dates = state.dates
     if state.work.has(JobKind.CHANGE_DATE):
         return []
@@ -133,8 +139,9 @@ def _start(state: ExchangeState, zone: str, date: int, ends_ns: int, *, closed: 
         dates.changes += (ZoneChange(*since, zone),)
     dates.date, dates.ends_ns = date, ends_ns
     dates.continues_day |= closed
-    changes = tuple(map(tuple, dates.changes))
-    return int(EventKind.TRADE_DATE_STARTED), "", date, ends_ns, changes, closed
+    changes = tuple(each[:] for each in dates.changes)  # a slice is a plain tuple
+    started = TradeDateStarted(EventKind.TRADE_DATE_STARTED, "", date, ends_ns, changes, closed)
+    return wire.whole(started)
 
 
 @stage_of(StageKind.SETTLE_DATE)

@@ -7,9 +7,12 @@ from typing import Final
 
 from replicated_exchange.matching.types import BUY, MARKET, WITHOUT_LIMIT, opposite_side
 from replicated_exchange.oms.accounts.limits import AccountType, clamped
-from replicated_exchange.oms.commands import Command, CommandKind, EnterNotionalOrder, EnterOrder
+from replicated_exchange.oms.commands import (
+    CommandKind,
+    EnterNotionalOrder,
+    FullEnterOrder,
+)
 from replicated_exchange.oms.events import Event, RejectReason
-from replicated_exchange.oms.handlers.account_orders import with_names
 from replicated_exchange.oms.handlers.orders import enter_late_order, enter_order, refuse_order
 from replicated_exchange.oms.handlers.queries import charge, units_of_depth
 from replicated_exchange.oms.state.exchange_state import ExchangeState
@@ -25,8 +28,7 @@ from replicated_exchange.oms.trading.account_figures import whole_figures
 LEVELS_COUNTED: Final = 50
 
 
-def enter_notional_order(state: ExchangeState, command: Command) -> list[Event]:
-    asked = with_names(EnterNotionalOrder, command)
+def enter_notional_order(state: ExchangeState, asked: EnterNotionalOrder) -> list[Event]:
     listing = state.listings.get(asked.symbol)
     quantity = price = 0
     if listing is not None:
@@ -42,9 +44,7 @@ def enter_notional_order(state: ExchangeState, command: Command) -> list[Event]:
         if state.rules.market_orders_use_all_funds:
             quantity = _covered_shares(state, asked, listing, quantity, price)
         quantity -= quantity % listing.lot_size
-    head = int(CommandKind.ENTER_ORDER), asked.session, asked.msg_seq_num, "", asked.cl_ord_id
-    kind = asked.side, asked.order_type, asked.time_in_force
-    order = *EnterOrder(*head, asked.symbol, *kind, quantity, asked.price), asked.terms, asked.memo
+    order = order_for_shares(asked, quantity)
     if asked.is_late:
         return enter_late_order(state, order)
     if listing is not None and not quantity:
@@ -57,6 +57,25 @@ def enter_notional_order(state: ExchangeState, command: Command) -> list[Event]:
         if waiting := session and session.open_orders.get(order_id):
             state.order_amounts.add(waiting, asked.notional, state.sessions)
     return events
+
+
+def order_for_shares(asked: EnterNotionalOrder, quantity: int) -> FullEnterOrder:
+    """The order that an EnterNotionalOrder stands for, once its shares are known."""
+    return FullEnterOrder(
+        CommandKind.ENTER_ORDER,
+        asked.session,
+        asked.msg_seq_num,
+        account="",
+        cl_ord_id=asked.cl_ord_id,
+        symbol=asked.symbol,
+        side=asked.side,
+        order_type=asked.order_type,
+        time_in_force=asked.time_in_force,
+        quantity=quantity,
+        price=asked.price,
+        terms=asked.terms,
+        memo=asked.memo,
+    )
 
 
 def _covered_shares(

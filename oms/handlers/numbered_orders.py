@@ -14,18 +14,33 @@ session that uses two protocols has one set of names for both.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Any, Final
+from typing import Any, Final, TypeAlias
 
 from replicated_exchange.matching.types import DAY, SALES, SELL, TimeInForce
+from replicated_exchange.oms import wire
 from replicated_exchange.oms.commands import (
     ALL_GROUPS,
     CHANNEL_BITS,
     HIGHEST_CHANNEL,
-    Command,
-    CommandKind,
     EnterNumberedOrder,
+    FullEnterNumberedOrder,
+    MassCancel,
+    ModifyNumberedOrder,
+    QueryNumbers,
+    ReduceNumberedOrder,
+    ReplaceNumberedOrder,
+    SetOrderEntry,
 )
-from replicated_exchange.oms.events import CancelReason, Event, EventKind, RejectReason
+from replicated_exchange.oms.events import (
+    CancelReason,
+    Event,
+    EventKind,
+    MassCanceled,
+    NumberRejected,
+    NumbersReported,
+    OrderEntrySet,
+    RejectReason,
+)
 from replicated_exchange.oms.handlers.orders import (
     match_new_order,
     refusal_of_choice,
@@ -52,7 +67,6 @@ from replicated_exchange.oms.trading.risk import Refusal, is_plain_order, is_spe
 from replicated_exchange.oms.trading.special_trading import SpecialTrading
 
 HIGHEST_GROUP_ID: Final = 2**16 - 1
-_ENTER_FIELDS: Final = len(EnterNumberedOrder._fields)
 GOOD_TILL_TIME: Final = int(TimeInForce.GTD)
 POST_ONLY: Final = int(CancelReason.POST_ONLY_WOULD_TRADE)
 _HIGHEST_NUMBER: Final = (1 << 64) - 1
@@ -62,50 +76,44 @@ USER: Final = int(CancelReason.USER)
 _REASONS: Final = {int(reason): reason for reason in RejectReason}
 
 
-def enter_numbered_order(state: ExchangeState, command: Command) -> list[Event]:
-    terms = None
-    if len(command) > _ENTER_FIELDS:
-        command, terms = command[:-1], command[-1]
-    (
-        _,
-        owner,
-        channel,
-        number,
-        symbol,
-        side,
-        order_type,
-        tif,
-        quantity,
-        price,
-        group_id,
-        refusal,
-        found,
-        memo,
-    ) = command
-    days_before, channel = channel >> CHANNEL_BITS, channel & HIGHEST_CHANNEL
+WithNumber: TypeAlias = EnterNumberedOrder | ReplaceNumberedOrder | MassCancel | SetOrderEntry
+"""The requests that use up a number of their own."""
+_OfChannel: TypeAlias = WithNumber | ReduceNumberedOrder | ModifyNumberedOrder | QueryNumbers
+
+
+def enter_numbered_order(state: ExchangeState, command: EnterNumberedOrder) -> list[Event]:
+    # Even empty terms make a special order, whose reports have terms.
+    terms = command.terms if isinstance(command, FullEnterNumberedOrder) else None
+    days_before = command.channel >> CHANNEL_BITS
+    channel = command.channel & HIGHEST_CHANNEL
+    number = command.number
     cl_ord_id = number_name(channel, number)
-    session = state.sessions.get(owner)
+    session = state.sessions.get(command.session)
     if session is None:
-        return _entry_rejected(command, "", cl_ord_id, (RejectReason.UNKNOWN_SESSION, owner, ""))
+        unknown = RejectReason.UNKNOWN_SESSION, command.session, ""
+        return _entry_rejected(command, "", cl_ord_id, unknown)
     last_numbers = session.last_numbers  # _use_up, inlined
     if days_before != state.days_before or number <= last_numbers.get(channel, 0):
         return []
     last_numbers[channel] = number
     account = session.account
-    listing = state.listings.get(symbol)
+    listing = state.listings.get(command.symbol)
     order_id = state.last_order_reference_number + 1
-    owner, symbol = session.name, listing.symbol if listing else symbol  # orders share the strings
+    owner = session.name  # all orders share the strings of their session and their instrument
+    symbol = listing.symbol if listing else command.symbol
+    side, quantity, price = command.side, command.quantity, command.price
+    order_type, tif = command.order_type, command.time_in_force
     order = Order(
         order_id, owner, cl_ord_id, account.account, symbol, side, order_type, tif, quantity, price
     )
-    order.group_id = group_id
+    order.group_id = command.group_id
     refused: Refusal | None
     if (
         listing is not None
         and session.takes_orders
-        and not refusal
+        and not command.refusal
         and terms is None
-        and 0 <= group_id <= HIGHEST_GROUP_ID
+        and 0 <= command.group_id <= HIGHEST_GROUP_ID
         and is_plain_order(listing, account, side, order_type, tif, quantity, price)
         and session.names.use_number(channel, number, order)
     ):
@@ -115,7 +123,7 @@ def enter_numbered_order(state: ExchangeState, command: Command) -> list[Event]:
                 session.names.bind(cl_ord_id, NAMES_NO_ORDER)
                 return _entry_rejected(command, account.account, cl_ord_id, refused)
         state.last_order_reference_number = order_id
-        return match_new_order(state, order, session, listing, memo)
+        return match_new_order(state, order, session, listing, command.memo)
 
     ends_with_the_day = tif == GOOD_TILL_TIME and state.rules.numbered_orders_end_with_the_day
     if ends_with_the_day:
@@ -123,10 +131,10 @@ def enter_numbered_order(state: ExchangeState, command: Command) -> list[Event]:
     if terms is not None or is_special_kind(order_type, tif):
         order = make_special(order, () if terms is None else terms, account.firm)
     if session.names.use_number(channel, number, NAMES_NO_ORDER):
-        refused = _refusal_of_entry(state, session, order, refusal, found)
+        refused = _refusal_of_entry(state, session, order, command.refusal, command.found)
     else:  # a named order already has this name
         refused = RejectReason.DUPLICATE_CL_ORD_ID, cl_ord_id, ""
-    dies = refused is not None and not refusal and would_trade_as_post_only(state, refused)
+    dies = refused is not None and not command.refusal and would_trade_as_post_only(state, refused)
     if refused is not None and not dies:
         return _entry_rejected(command, account.account, cl_ord_id, refused)
     assert listing is not None, f"{symbol} is not listed, and order {order_id} not refused"
@@ -135,8 +143,8 @@ def enter_numbered_order(state: ExchangeState, command: Command) -> list[Event]:
     if ends_with_the_day:
         order.time_in_force = DAY
     if isinstance(order, SpecialOrder) or band_pauses.insists(state, listing, order):
-        return SpecialTrading(state, listing).accept(order, memo, POST_ONLY if dies else 0)
-    return match_new_order(state, order, session, listing, memo)
+        return SpecialTrading(state, listing).accept(order, command.memo, POST_ONLY if dies else 0)
+    return match_new_order(state, order, session, listing, command.memo)
 
 
 def with_end_of_life(fields: Sequence[Any], now_ns: int) -> Terms:
@@ -157,11 +165,9 @@ def would_trade_as_post_only(state: ExchangeState, refused: Refusal) -> bool:
 
 
 def _entry_rejected(
-    command: Command, account: str, cl_ord_id: str, refused: Refusal
+    command: EnterNumberedOrder, account: str, cl_ord_id: str, refused: Refusal
 ) -> list[Event]:
-    _, owner, _, _, *asked, _, _, _, memo = command
-    event = reports.without_order(EventKind.ORDER_REJECTED, owner, cl_ord_id, account, *asked)
-    return [(*event, *reports.reason_fields(refused), memo)]
+    return [reports.entry_rejected(command, cl_ord_id, account, refused, command.memo)]
 
 
 def _refusal_of_entry(
@@ -184,13 +190,13 @@ def _refusal_of_entry(
     return refusal_of_entry(state, order, listing, session)
 
 
-def reduce_numbered_order(state: ExchangeState, command: Command) -> list[Event]:
+def reduce_numbered_order(state: ExchangeState, command: ReduceNumberedOrder) -> list[Event]:
     """Like any cancel it is not checked: it works in every state and may leave an odd lot."""
-    _, owner, channel, number, quantity = command
-    session = state.sessions.get(owner)
-    if session is None or channel >> CHANNEL_BITS != state.days_before:
-        return not_served(session, command, number)
-    order = find_live(session, channel & HIGHEST_CHANNEL, number)
+    session = state.sessions.get(command.session)
+    if session is None or command.channel >> CHANNEL_BITS != state.days_before:
+        return not_served(session, command, command.number)
+    order = find_live(session, command.channel & HIGHEST_CHANNEL, command.number)
+    quantity = command.quantity
     if order is None or quantity >= order.quantity:
         return []
     if quantity <= order.cum_qty:
@@ -198,13 +204,13 @@ def reduce_numbered_order(state: ExchangeState, command: Command) -> list[Event]
     return _take_off(state, order, quantity, EventKind.ORDER_REDUCED)
 
 
-def modify_numbered_order(state: ExchangeState, command: Command) -> list[Event]:
+def modify_numbered_order(state: ExchangeState, command: ModifyNumberedOrder) -> list[Event]:
     """The only check is whether a short sale may become a long sale."""
-    _, owner, channel, number, side, quantity = command
-    session = state.sessions.get(owner)
-    if session is None or channel >> CHANNEL_BITS != state.days_before:
-        return not_served(session, command, number)
-    order = find_live(session, channel & HIGHEST_CHANNEL, number)
+    session = state.sessions.get(command.session)
+    if session is None or command.channel >> CHANNEL_BITS != state.days_before:
+        return not_served(session, command, command.number)
+    order = find_live(session, command.channel & HIGHEST_CHANNEL, command.number)
+    side, quantity = command.side, command.quantity
     if order is None or quantity > order.quantity or not may_take_side(order, side):
         return []
     if quantity <= order.cum_qty:
@@ -218,80 +224,92 @@ def modify_numbered_order(state: ExchangeState, command: Command) -> list[Event]
     return _take_off(state, order, quantity, EventKind.ORDER_MODIFIED)
 
 
-def mass_cancel(state: ExchangeState, command: Command) -> list[Event]:
-    _, owner, channel, number, symbol, side, group_id, only_channel, refusal, found, memo = command
-    session = _use_up(state, owner, channel, number)
-    if session is None:
-        return not_served(state.sessions.get(owner), command, number, memo)
+def mass_cancel(state: ExchangeState, command: MassCancel) -> list[Event]:
+    owner = command.session
+    if _use_up(state, command) is None:
+        return not_served(state.sessions.get(owner), command, command.number, command.memo)
     # In entries of rules 3 SELL means every kind of sale, group 0 all orders, and ALL_GROUPS none.
-    is_exact = state.rules.mass_cancel_is_exact and side in SALES
+    is_exact = state.rules.mass_cancel_is_exact and command.side in SALES
+    group_id = command.group_id
     if not state.rules.mass_cancel_is_exact:
         group_id = {0: ALL_GROUPS, ALL_GROUPS: ALL_GROUPS - 1}.get(group_id, group_id)
-    if refusal:
-        return number_rejected(command, number, gateways_refusal(refusal, found), memo)
-    refused = refusal_of_choice(state, symbol, SELL if is_exact else side)
-    if refused := refused or refusal_of_one_more(state, owner):
-        return number_rejected(command, number, refused, memo)
-    head = (int(EventKind.MASS_CANCELED), owner, channel & HIGHEST_CHANNEL, number)
+    refusal = gateways_refusal(command.refusal, command.found) if command.refusal else None
+    refusal = refusal or refusal_of_choice(
+        state, command.symbol, SELL if is_exact else command.side
+    )
+    refusal = refusal or refusal_of_one_more(state, owner)
+    if refusal is not None:
+        return number_rejected(command, command.number, refusal, command.memo)
+    answer = MassCanceled(
+        EventKind.MASS_CANCELED,
+        owner,
+        command.channel & HIGHEST_CHANNEL,
+        command.number,
+        command.symbol,
+        canceled=0,
+        memo=command.memo,
+    )
     return start_cancel(
         state,
         CancelReason.MASS_CANCEL,
         session=owner,
-        symbol=symbol,
-        sides=(side,) if is_exact else SIDES_OF[side],
+        symbol=command.symbol,
+        sides=(command.side,) if is_exact else SIDES_OF[command.side],
         group_id=group_id,
-        only_channel=only_channel,
-        answer=(*head, symbol, 0, memo),
+        only_channel=command.only_channel,
+        answer=wire.whole(answer),
     )
 
 
-def set_order_entry(state: ExchangeState, command: Command) -> list[Event]:
-    _, owner, channel, number, enabled, refusal, found, memo = command
-    session = _use_up(state, owner, channel, number)
+def set_order_entry(state: ExchangeState, command: SetOrderEntry) -> list[Event]:
+    owner = command.session
+    session = _use_up(state, command)
     if session is None:
-        return not_served(state.sessions.get(owner), command, number, memo)
-    if refusal:
-        return number_rejected(command, number, gateways_refusal(refusal, found), memo)
-    session.order_entry_enabled = bool(enabled)
+        return not_served(state.sessions.get(owner), command, command.number, command.memo)
+    if command.refusal:
+        refusal = gateways_refusal(command.refusal, command.found)
+        return number_rejected(command, command.number, refusal, command.memo)
+    enabled = session.order_entry_enabled = bool(command.enabled)
     session.decide_whether_it_takes_orders()
-    channel &= HIGHEST_CHANNEL
-    return [(int(EventKind.ORDER_ENTRY_SET), owner, channel, number, bool(enabled), memo)]
+    channel = command.channel & HIGHEST_CHANNEL
+    answer = OrderEntrySet(
+        EventKind.ORDER_ENTRY_SET, owner, channel, command.number, enabled, command.memo
+    )
+    return [wire.whole(answer)]
 
 
-def query_numbers(state: ExchangeState, command: Command) -> list[Event]:
-    _, owner, channel = command
-    session = state.sessions.get(owner)
-    if session is None or channel >> CHANNEL_BITS != state.days_before:
+def query_numbers(state: ExchangeState, command: QueryNumbers) -> list[Event]:
+    session = state.sessions.get(command.session)
+    if session is None or command.channel >> CHANNEL_BITS != state.days_before:
         return not_served(session, command, 0)
-    channel &= HIGHEST_CHANNEL
+    channel = command.channel & HIGHEST_CHANNEL
     next_number = min(session.last_numbers.get(channel, 0) + 1, _HIGHEST_NUMBER)
-    return [(int(EventKind.NUMBERS_REPORTED), owner, channel, next_number)]
+    answer = NumbersReported(EventKind.NUMBERS_REPORTED, command.session, channel, next_number)
+    return [wire.whole(answer)]
 
 
-def refuse_request(
-    state: ExchangeState, command: Command, number: int, refusal: Refusal, memo: bytes
-) -> list[Event]:
+def refuse_request(state: ExchangeState, command: WithNumber, refusal: Refusal) -> list[Event]:
     """Use up the number of a request, and reject it without its checks."""
-    kind, owner, channel, *_ = command
-    session = _use_up(state, owner, channel, number)
+    session = _use_up(state, command)
     if session is None:
         return []
-    if kind != CommandKind.ENTER_NUMBERED_ORDER:
-        return number_rejected(command, number, refusal, memo)
-    name = number_name(channel & HIGHEST_CHANNEL, number)
-    session.names.use_number(channel & HIGHEST_CHANNEL, number, NAMES_NO_ORDER)
-    return _entry_rejected(command[:_ENTER_FIELDS], session.account.account, name, refusal)
+    if not isinstance(command, EnterNumberedOrder):
+        return number_rejected(command, command.number, refusal, command.memo)
+    channel = command.channel & HIGHEST_CHANNEL
+    session.names.use_number(channel, command.number, NAMES_NO_ORDER)
+    name = number_name(channel, command.number)
+    return _entry_rejected(command, session.account.account, name, refusal)
 
 
-def _use_up(state: ExchangeState, owner: str, channel: int, number: int) -> Session | None:
+def _use_up(state: ExchangeState, command: WithNumber) -> Session | None:
     """Use up a number. Return the session; None unless it exists and the number is new today."""
-    session = state.sessions.get(owner)
-    days_before, channel = channel >> CHANNEL_BITS, channel & HIGHEST_CHANNEL
-    if session is None or days_before != state.days_before:
+    session = state.sessions.get(command.session)
+    if session is None or command.channel >> CHANNEL_BITS != state.days_before:
         return None
-    if number <= session.last_numbers.get(channel, 0):
+    channel = command.channel & HIGHEST_CHANNEL
+    if command.number <= session.last_numbers.get(channel, 0):
         return None
-    session.last_numbers[channel] = number
+    session.last_numbers[channel] = command.number
     return session
 
 
@@ -330,15 +348,18 @@ def gateways_refusal(refusal: int, found: int | str) -> Refusal:
 
 
 def not_served(
-    session: Session | None, command: Command, number: int, memo: bytes = b""
+    session: Session | None, command: _OfChannel, number: int, memo: bytes = b""
 ) -> list[Event]:
     """The answer to a request without effect: none, unless the session is undefined."""
-    unknown = RejectReason.UNKNOWN_SESSION, command[1], ""
+    unknown = RejectReason.UNKNOWN_SESSION, command.session, ""
     return number_rejected(command, number, unknown, memo) if session is None else []
 
 
-def number_rejected(command: Command, number: int, refusal: Refusal, memo: bytes) -> list[Event]:
+def number_rejected(command: _OfChannel, number: int, refusal: Refusal, memo: bytes) -> list[Event]:
     """NumberRejected. It has no field for the refusal's limit."""
-    _, owner, channel, *_ = command
-    head = (int(EventKind.NUMBER_REJECTED), owner, channel & HIGHEST_CHANNEL, number)
-    return [(*head, int(refusal[0]), refusal[1], memo)]
+    reason, found, _ = reports.reason_fields(refusal)
+    channel = command.channel & HIGHEST_CHANNEL
+    answer = NumberRejected(
+        EventKind.NUMBER_REJECTED, command.session, channel, number, reason, found, memo
+    )
+    return [wire.whole(answer)]

@@ -21,7 +21,7 @@ from replicated_exchange.matching.types import (
 from replicated_exchange.oms.commands import (
     CHANNEL_BITS,
     HIGHEST_CHANNEL,
-    Command,
+    FullReplaceNumberedOrder,
     ReplaceNumberedOrder,
 )
 from replicated_exchange.oms.events import CancelReason, Event, RejectReason
@@ -53,8 +53,6 @@ from replicated_exchange.oms.trading.routing import refusal_while_routed
 from replicated_exchange.oms.trading.special_trading import OrderKind
 from replicated_exchange.oms.trading.turn_rules import only_reduces
 
-_FIELDS: Final = len(ReplaceNumberedOrder._fields)
-"""The number of fields before the optional changed terms."""
 _SIDE: Final = len(Terms._fields)
 """Index of the side, which follows the terms."""
 _DISPLAYED: Final = Terms._fields.index("instructions") * (None,) + (
@@ -75,22 +73,22 @@ _INVALID_DETAILS: Final = (
 another reason leaves it unchanged."""
 
 
-def replace_numbered_order(state: ExchangeState, command: Command) -> list[Event]:
+def replace_numbered_order(state: ExchangeState, command: ReplaceNumberedOrder) -> list[Event]:
     """The new number is used up by OrderReplaced and NumberRejected only."""
-    change = None
-    if len(command) > _FIELDS:
-        command, change = command[:-1], command[-1]
-    _, owner, channel, original, number, tif, quantity, price, order_type, refusal, found, memo = (
-        command
-    )
-    session = state.sessions.get(owner)
-    if session is None or channel >> CHANNEL_BITS != state.days_before:
+    # An empty change keeps all terms, while a replace without one makes the order displayed.
+    change: Change | None = command.terms if isinstance(command, FullReplaceNumberedOrder) else None
+    number = command.number
+    memo = command.memo
+    session = state.sessions.get(command.session)
+    if session is None or command.channel >> CHANNEL_BITS != state.days_before:
         return not_served(session, command, number, memo)
-    channel &= HIGHEST_CHANNEL
-    order = find_live(session, channel, original)
+    channel = command.channel & HIGHEST_CHANNEL
+    order = find_live(session, channel, command.orig_number)
     if order is None or number <= session.last_numbers.get(channel, 0):
         return []
     cl_ord_id = number_name(channel, number)
+    quantity, price = command.quantity, command.price
+    order_type, tif = command.order_type, command.time_in_force
     refused = refusal_while_routed(state, order) if state.routing.parents else None
     kind: OrderKind | None = None
     terms: Terms | None = None
@@ -110,14 +108,14 @@ def replace_numbered_order(state: ExchangeState, command: Command) -> list[Event
         terms = terms_that_change(order, change_terms(terms_of(order), change))
         has_kind = order.order_type, order.time_in_force
         is_other = _kind_after(order, order_type, tif, change) != has_kind
-        if refusal or is_other or session.names.is_text(cl_ord_id):
+        if command.refusal or is_other or session.names.is_text(cl_ord_id):
             return cancel_open_order(state, order, _REPLACE_INVALID)
         if quantity <= order.cum_qty:
             return cancel_open_order(state, order, USER)
         if refusal_of_replace(state, order, quantity, price, terms) is not None:
             return cancel_open_order(state, order, _REPLACE_INVALID)
-    elif refusal:
-        refused = gateways_refusal(refusal, found)
+    elif command.refusal:
+        refused = gateways_refusal(command.refusal, command.found)
     elif session.names.is_text(cl_ord_id):
         refused = RejectReason.DUPLICATE_CL_ORD_ID, cl_ord_id, ""
     elif quantity <= order.cum_qty:

@@ -6,25 +6,25 @@ meaning and one outcome for the whole day. The public helpers are shared with nu
 
 from __future__ import annotations
 
-from typing import Any, Final
+from typing import Final
 
 from replicated_exchange.matching.types import BUY, MARKET, SELL, Executed
+from replicated_exchange.oms import wire
 from replicated_exchange.oms.commands import (
     CancelOrder,
     CancelOrders,
-    Command,
-    EnterOrder,
-    split_account,
+    FullCancelOrder,
+    FullCancelOrders,
+    FullEnterOrder,
+    ReplaceOrder,
 )
 from replicated_exchange.oms.events import (
     CancelReason,
-    CancelRejected,
     CancelRejectedResponseTo,
     Event,
     EventKind,
     Liquidity,
-    OrderCanceled,
-    OrderReplaced,
+    OrdersCanceled,
     OrdStatus,
     RejectReason,
 )
@@ -74,50 +74,40 @@ _USER: Final = int(CancelReason.USER)
 _ADDED: Final = int(Liquidity.ADDED)
 _REMOVED: Final = int(Liquidity.REMOVED)
 
-_PLAIN_FIELDS: Final = len(EnterOrder._fields)
-_BEFORE_MEMO: Final[dict[int, int]] = {
-    EventKind.ORDER_CANCELED: OrderCanceled._fields.index("memo"),
-    EventKind.ORDER_REPLACED: OrderReplaced._fields.index("memo"),
-    EventKind.CANCEL_REJECTED: CancelRejected._fields.index("memo"),
-}
-_CANCEL_FIELDS: Final = len(CancelOrder._fields)
-"""The number of fields of each command, without its optional trailing fields."""
-_CANCEL_OPTIONAL: Final = "", b"", ""
 
-
-def enter_order(state: ExchangeState, command: Command) -> list[Event]:
-    plain, terms, memo = command, None, None
-    if len(command) > _PLAIN_FIELDS:
-        plain, terms, memo = _with_optional_fields(command)
-    _, owner, seq_num, said_account, cl_ord_id, symbol, side, order_type, tif, quantity, price = (
-        plain
-    )
-    session = state.sessions.get(owner)
+def enter_order(state: ExchangeState, command: FullEnterOrder) -> list[Event]:
+    session = state.sessions.get(command.session)
     if session is None:
-        return rejected(state, command, (RejectReason.UNKNOWN_SESSION, owner, ""))
-    if seq_num > session.last_msg_seq_num:  # noqa: PLR1730  calling max is slower
-        session.last_msg_seq_num = seq_num
+        return rejected(state, command, (RejectReason.UNKNOWN_SESSION, command.session, ""))
+    if command.msg_seq_num > session.last_msg_seq_num:  # noqa: PLR1730  calling max is slower
+        session.last_msg_seq_num = command.msg_seq_num
     if state.repeats.sessions and (answer := _answer_to_repeat(state, session, command)):
         return answer
     # Checked first: a client must not mistake a duplicate's rejection for that of its live order.
+    cl_ord_id = command.cl_ord_id
     shard = session.names.use(cl_ord_id)
     if shard is None:
-        return duplicate_rejected(state, session, command, cl_ord_id)
+        return duplicate_rejected(state, session, command)
+    side, quantity, price = command.side, command.quantity, command.price
+    said_account = command.account
     mandate = session.mandates.get(said_account, session)
     account = mandate.account
     is_foreign = said_account and said_account != account.account
     if is_foreign and session.mandates and (refusal := refusal_of_account(session, said_account)):
         return rejected(state, command, refusal)  # the statuses of the own account do not matter
     if mandate.statuses or not session.takes_orders:
-        refusal = refusal_of_session(state, session, mandate, symbol, side, quantity)
+        refusal = refusal_of_session(state, session, mandate, command.symbol, side, quantity)
         if refusal is not None:
             return rejected(state, command, refusal)
     if is_foreign:
         unknown = RejectReason.UNKNOWN_ACCOUNT, said_account, account.account
         return rejected(state, command, unknown)
-    listing = state.listings.get(symbol)
+    listing = state.listings.get(command.symbol)
     if listing is None:
-        return rejected(state, command, (RejectReason.UNKNOWN_SYMBOL, symbol, ""))
+        return rejected(state, command, (RejectReason.UNKNOWN_SYMBOL, command.symbol, ""))
+    order_type, tif = command.order_type, command.time_in_force
+    terms = command.terms
+    memo = command.memo or None
     number = state.last_order_reference_number + 1
     owner, symbol = session.name, listing.symbol  # orders share these strings
     order = Order(
@@ -145,29 +135,21 @@ def enter_order(state: ExchangeState, command: Command) -> list[Event]:
     return match_new_order(state, order, session, listing, memo)
 
 
-def _with_optional_fields(command: Command) -> tuple[Command, Any, bytes | None]:
-    """Split an EnterOrder into its fixed fields, its terms and its memo; None for a missing one."""
-    terms, memo = (*command[_PLAIN_FIELDS:], None, None)[: max(len(command) - _PLAIN_FIELDS, 2)]
-    return command[:_PLAIN_FIELDS], terms, memo or None
-
-
-def enter_late_order(state: ExchangeState, command: Command) -> list[Event]:
+def enter_late_order(state: ExchangeState, command: FullEnterOrder) -> list[Event]:
     """Reject an EnterOrder that waited through an outage of the exchange, and use up its ClOrdID.
     It would trade at a stale price."""
     return refuse_order(state, command, (RejectReason.EXCHANGE_WAS_AWAY, "", ""))
 
 
-def refuse_order(state: ExchangeState, command: Command, refusal: Refusal) -> list[Event]:
+def refuse_order(state: ExchangeState, command: FullEnterOrder, refusal: Refusal) -> list[Event]:
     """Use up the name of an EnterOrder, and reject it. A duplicate is rejected as such."""
-    plain, _, _ = _with_optional_fields(command)
-    _, owner, msg_seq_num, _, cl_ord_id, _, _, _, _, _, _ = plain
-    session = state.session_that_asks(owner, msg_seq_num)
+    session = state.session_that_asks(command.session, command.msg_seq_num)
     if session is None:
-        return rejected(state, command, (RejectReason.UNKNOWN_SESSION, owner, ""))
+        return rejected(state, command, (RejectReason.UNKNOWN_SESSION, command.session, ""))
     if state.repeats.sessions and (answer := _answer_to_repeat(state, session, command)):
         return answer
-    if session.names.use(cl_ord_id) is None:
-        return duplicate_rejected(state, session, command, cl_ord_id)
+    if session.names.use(command.cl_ord_id) is None:
+        return duplicate_rejected(state, session, command)
     return rejected(state, command, refusal)
 
 
@@ -196,37 +178,35 @@ def refusal_of_order(
 
 
 def duplicate_rejected(
-    state: ExchangeState, session: Session, command: Command, cl_ord_id: str
+    state: ExchangeState, session: Session, command: FullEnterOrder
 ) -> list[Event]:
     """OrderRejected with the state of the original order, if the session still remembers it. A
     client that reads only the ClOrdID must not conclude that its live order has ended (FIX, order
     state changes, F.1.a)."""
-    refusal = RejectReason.DUPLICATE_CL_ORD_ID, cl_ord_id, ""
-    original = session.names.target(cl_ord_id)
+    refusal = RejectReason.DUPLICATE_CL_ORD_ID, command.cl_ord_id, ""
+    original = session.names.target(command.cl_ord_id)
     if not isinstance(original, Order):
         return rejected(state, command, refusal)
     return [duplicate_of(state, original)]
 
 
-def _answer_to_repeat(state: ExchangeState, session: Session, command: Command) -> list[Event]:
+def _answer_to_repeat(
+    state: ExchangeState, session: Session, command: FullEnterOrder
+) -> list[Event]:
     """No events unless an EnterOrder repeats one of a day that has just ended."""
-    (_, _, msg_seq_num, _, name, *content), _, memo = _with_optional_fields(command)
-    kept = repeated(state, session, msg_seq_num, name, content, memo or b"")
+    kept = repeated(state, session, command.msg_seq_num, command)
     if kept is None:
         return []
-    return [kept.answer] if kept.answer else duplicate_rejected(state, session, command, name)
+    return [kept.answer] if kept.answer else duplicate_rejected(state, session, command)
 
 
-def rejected(state: ExchangeState, command: Command, refusal: Refusal) -> list[Event]:
+def rejected(state: ExchangeState, command: FullEnterOrder, refusal: Refusal) -> list[Event]:
     """OrderRejected for an EnterOrder, with the command's memo and terms."""
-    (_, owner, _, account, cl_ord_id, *asked), terms, memo = _with_optional_fields(command)
-    event = reports.without_order(EventKind.ORDER_REJECTED, owner, cl_ord_id, account, *asked)
-    event += reports.reason_fields(refusal)
-    if memo is not None:
-        event += (memo,)
-    if terms is None or not state.rules.reports_lasting_terms:
+    memo = command.memo or None
+    event = reports.entry_rejected(command, command.cl_ord_id, command.account, refusal, memo)
+    if command.terms is None or not state.rules.reports_lasting_terms:
         return [event]
-    terms = as_terms(terms)
+    terms = as_terms(command.terms)
     may_last = terms.stop_price or terms.expire_time_ns or state.rules.has_midpoint_books
     return [reports.with_terms(event, terms) if may_last else event]
 
@@ -278,31 +258,29 @@ def meets_many(
     return is_many and state.rules.works_in_pieces
 
 
-def cancel_order(state: ExchangeState, command: Command) -> list[Event]:
-    more = len(command) - _CANCEL_FIELDS
-    if more <= 0:
-        return _cancel(state, command, "", "")
-    said_order_id, memo, said_account = tuple(command[_CANCEL_FIELDS:]) + _CANCEL_OPTIONAL[more:]
-    events = _cancel(state, command[:_CANCEL_FIELDS], said_order_id, said_account)
-    return with_memo(events, command, memo)
-
-
-def _cancel(
-    state: ExchangeState, command: Command, said_order_id: str, said_account: str
-) -> list[Event]:
-    _, owner, msg_seq_num, cl_ord_id, orig_cl_ord_id, symbol, side = command
-    order = find_order_to_change(state, owner, msg_seq_num, cl_ord_id, orig_cl_ord_id)
+def cancel_order(state: ExchangeState, command: FullCancelOrder) -> list[Event]:
+    order = find_order_to_change(state, command)
     if not isinstance(order, Order):
-        return change_refused(state, command, CancelRejectedResponseTo.CANCEL, order)
-    is_other = said_order_id and said_order_id != str(order.order_id)
-    if symbol != order.symbol or side != order.side or is_other:
-        refusal = mismatch(order, symbol=symbol, side=side, order_id=said_order_id)
-        return change_refused(state, command, CancelRejectedResponseTo.CANCEL, refusal)
-    # A session with one account has always been free to send any Account(1) in a cancel.
-    if said_account not in ("", order.account) and (session := state.sessions[owner]).mandates:
-        refusal = refusal_of_other_account(session, order, said_account)
-        return change_refused(state, command, CancelRejectedResponseTo.CANCEL, refusal)
-    return cancel_open_order(state, order, _USER, cl_ord_id)
+        events = change_refused(state, command, CancelRejectedResponseTo.CANCEL, order)
+    elif refusal := _refusal_of_cancel(state, command, order):
+        events = change_refused(state, command, CancelRejectedResponseTo.CANCEL, refusal)
+    else:
+        events = cancel_open_order(state, order, _USER, command.cl_ord_id)
+    return reports.with_memo(events, command, command.memo) if command.memo else events
+
+
+def _refusal_of_cancel(
+    state: ExchangeState, command: FullCancelOrder, order: Order
+) -> Refusal | None:
+    """Reject a cancel whose other fields contradict the order that it names."""
+    is_other = command.order_id and command.order_id != str(order.order_id)
+    if command.symbol != order.symbol or command.side != order.side or is_other:
+        return mismatch(order, symbol=command.symbol, side=command.side, order_id=command.order_id)
+    if command.account in ("", order.account):
+        return None
+    # A session with one account is free to send any Account(1) in a cancel.
+    session = state.sessions[command.session]
+    return refusal_of_other_account(session, order, command.account) if session.mandates else None
 
 
 def refusal_of_other_account(session: Session, order: Order, account: str) -> Refusal:
@@ -310,36 +288,48 @@ def refusal_of_other_account(session: Session, order: Order, account: str) -> Re
     return refusal_of_account(session, account) or mismatch(order, account=account)
 
 
-def with_memo(events: list[Event], command: Command, memo: bytes) -> list[Event]:
-    """Put the memo of a CancelOrder or ReplaceOrder into its answer."""
-    for at, event in enumerate(events if memo else ()):
-        if event[0] in _BEFORE_MEMO and (event[1], event[2]) == (command[1], command[3]):
-            place = _BEFORE_MEMO[event[0]]
-            empty = ((),) * (place - len(event))
-            events[at] = (*event[:place], *empty, memo, *event[place + 1 :])
-            break
-    return events
-
-
-def cancel_orders(state: ExchangeState, command: Command) -> list[Event]:
-    plain, account = split_account(command, CancelOrders._fields)
-    _, owner, msg_seq_num, cl_ord_id, symbol, side = plain
-    session = state.session_that_asks(owner, msg_seq_num)
-    refusal = refusal_of_choice(state, symbol, side) or refusal_of_one_more(state, owner)
+def cancel_orders(state: ExchangeState, command: FullCancelOrders) -> list[Event]:
+    owner = command.session
+    account = command.account
+    session = state.session_that_asks(owner, command.msg_seq_num)
+    refusal = refusal_of_choice(state, command.symbol, command.side)
+    refusal = refusal or refusal_of_one_more(state, owner)
     if session is None:
         refusal = RejectReason.UNKNOWN_SESSION, owner, ""
-    elif session.names.use(cl_ord_id) is None:
-        refusal = RejectReason.DUPLICATE_CL_ORD_ID, cl_ord_id, ""
+    elif session.names.use(command.cl_ord_id) is None:
+        refusal = RejectReason.DUPLICATE_CL_ORD_ID, command.cl_ord_id, ""
     else:
         refusal = refusal or refusal_of_account(session, account)
         account = session.only(account)
-    head = (int(EventKind.ORDERS_CANCELED), owner, cl_ord_id, symbol, side, 0)
+    answer = orders_canceled(command, refusal)
     if refusal is not None:
-        return [head + reports.reason_fields(refusal)]
-    reason, sides, answer = CancelReason.MASS_CANCEL, SIDES_OF[side], (*head, 0, "", "")
+        return [answer]
     return start_cancel(
-        state, reason, session=owner, symbol=symbol, sides=sides, answer=answer, account=account
+        state,
+        CancelReason.MASS_CANCEL,
+        session=owner,
+        symbol=command.symbol,
+        sides=SIDES_OF[command.side],
+        answer=answer,
+        account=account,
     )
+
+
+def orders_canceled(command: CancelOrders, refusal: Refusal | None) -> Event:
+    """The answer to a mass cancel. It gets the number of its orders when the last one is gone."""
+    reason, found, limit = (0, "", "") if refusal is None else reports.reason_fields(refusal)
+    answer = OrdersCanceled(
+        EventKind.ORDERS_CANCELED,
+        command.session,
+        command.cl_ord_id,
+        command.symbol,
+        command.side,
+        canceled=0,
+        reason=reason,
+        found=found,
+        limit=limit,
+    )
+    return wire.whole(answer)
 
 
 def refusal_of_choice(state: ExchangeState, symbol: str, side: int) -> Refusal | None:
@@ -354,43 +344,51 @@ def refusal_of_choice(state: ExchangeState, symbol: str, side: int) -> Refusal |
 
 
 def find_order_to_change(
-    state: ExchangeState, owner: str, msg_seq_num: int, cl_ord_id: str, orig_cl_ord_id: str
+    state: ExchangeState, command: CancelOrder | ReplaceOrder
 ) -> Order | Refusal:
     """Find the live order that a cancel or replace refers to, and use up the request's name.
 
     Only the order's current name matches. A client that uses a superseded name has not yet seen the
     replace and is acting on stale state.
     """
-    session = state.sessions.get(owner)
+    session = state.sessions.get(command.session)
     if session is None:
-        return RejectReason.UNKNOWN_SESSION, owner, ""
-    if msg_seq_num > session.last_msg_seq_num:  # noqa: PLR1730
-        session.last_msg_seq_num = msg_seq_num
+        return RejectReason.UNKNOWN_SESSION, command.session, ""
+    if command.msg_seq_num > session.last_msg_seq_num:  # noqa: PLR1730
+        session.last_msg_seq_num = command.msg_seq_num
     names = session.names
-    if names.use(cl_ord_id) is None:
-        return RejectReason.DUPLICATE_CL_ORD_ID, cl_ord_id, ""
-    order = names.target(orig_cl_ord_id)
+    if names.use(command.cl_ord_id) is None:
+        return RejectReason.DUPLICATE_CL_ORD_ID, command.cl_ord_id, ""
+    order = names.target(command.orig_cl_ord_id)
     if isinstance(order, Order):
         return order if order.level is not None else (RejectReason.TOO_LATE, order.ord_status, "")
     if order == NAMES_NO_ORDER:
-        return RejectReason.UNKNOWN_ORDER, orig_cl_ord_id, ""
+        return RejectReason.UNKNOWN_ORDER, command.orig_cl_ord_id, ""
     return RejectReason.TOO_LATE, order, ""
 
 
 def change_refused(
-    state: ExchangeState, command: Command, response_to: CancelRejectedResponseTo, refusal: Refusal
+    state: ExchangeState,
+    command: CancelOrder | ReplaceOrder,
+    response_to: CancelRejectedResponseTo,
+    refusal: Refusal,
 ) -> list[Event]:
-    """CancelRejected for a CancelOrder or ReplaceOrder, which start with the same fields. It has
-    the known state of the order: the status REJECTED if there is none."""
-    _, owner, _, cl_ord_id, orig_cl_ord_id, symbol, *_ = command
-    session = state.sessions.get(owner)
-    order = NAMES_NO_ORDER if session is None else session.names.target(orig_cl_ord_id)
-    if isinstance(order, Order):
-        known = order.order_id, order.account, order.symbol, order.ord_status
-    else:
-        known = 0, "", symbol, order or int(OrdStatus.REJECTED)
-    head = (int(EventKind.CANCEL_REJECTED), owner, cl_ord_id, orig_cl_ord_id)
-    return [(*head, *known, int(response_to), *reports.reason_fields(refusal))]
+    """CancelRejected with the known state of the order: the status REJECTED if there is none."""
+    session = state.sessions.get(command.session)
+    known = NAMES_NO_ORDER if session is None else session.names.target(command.orig_cl_ord_id)
+    # The name of a forgotten order stands for its last status.
+    order, last_status = (known, 0) if isinstance(known, Order) else (None, known)
+    answer = reports.cancel_rejected(
+        command.session,
+        command.cl_ord_id,
+        command.orig_cl_ord_id,
+        order,
+        response_to,
+        refusal,
+        symbol=command.symbol,
+        ord_status=last_status or OrdStatus.REJECTED,
+    )
+    return [wire.trimmed(answer)]
 
 
 def report_executions(
@@ -414,7 +412,8 @@ def report_executions(
             executed = reports.with_lasting_terms(executed, resting, state.rules)
         removed = report(incoming, incoming_left, quantity, price, match_number, _REMOVED)
         if has_fees:
-            executed, removed = charged(executed, resting), charged(removed, incoming)
+            executed = charged(executed, resting, quantity, price, _ADDED)
+            removed = charged(removed, incoming, quantity, price, _REMOVED)
         events += (executed, removed)
         note_trade(state, listing, resting, incoming, quantity, price)
         if resting_left == 0:

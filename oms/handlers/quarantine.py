@@ -6,28 +6,50 @@ rejection gets no answer: a query, an OUCH cancel, or the page of a relay, which
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from functools import partial
-from typing import Any, Final
+from typing import Final
 
-from replicated_exchange.matching.types import MARKET
-from replicated_exchange.oms.commands import CancelOrderById, Command
+from replicated_exchange.oms.commands import (
+    AllocateShares,
+    CancelList,
+    CancelOrderById,
+    CancelOrders,
+    ChangeOrder,
+    CloseSession,
+    Command,
+    EndChild,
+    EnterNotionalOrder,
+    EnterNumberedOrder,
+    FullCancelOrder,
+    FullClosePosition,
+    FullEnterFilledOrder,
+    FullEnterLinkedOrders,
+    FullEnterOrder,
+    FullReplaceOrder,
+    MassCancel,
+    OpenSession,
+    RejectCommand,
+    ReplaceNumberedOrder,
+    SetOrderEntry,
+)
 from replicated_exchange.oms.commands import CommandKind as Kind
 from replicated_exchange.oms.events import (
     AllocationRefusal,
     CancelRejectedResponseTo,
     Event,
-    EventKind,
     RejectReason,
 )
 from replicated_exchange.oms.handlers import (
     account_orders,
+    allocations,
+    faults,
     linked_orders,
+    notional_orders,
     numbered_orders,
     orders,
     routing_children,
     sessions,
 )
+from replicated_exchange.oms.handlers.conversion import PlainHandler, taking
 from replicated_exchange.oms.refusals import refusal_event
 from replicated_exchange.oms.state.exchange_state import ExchangeState
 from replicated_exchange.oms.state.quarantine import fields_of
@@ -41,94 +63,109 @@ FOR_OPERATORS: Final = (
 )
 
 
-def reject_command(state: ExchangeState, wrapper: Command) -> list[Event]:
-    _, session, is_silent, command = wrapper
-    if not session:
+def reject_command(state: ExchangeState, wrapper: RejectCommand) -> list[Event]:
+    if not wrapper.session:
         return [refusal_event(state.rules, FOR_OPERATORS)]
-    state.session_that_asks(session, fields_of(command).get("msg_seq_num", 0))
-    answer = None if is_silent else _ANSWERS.get(command[0])
+    command = wrapper.command
+    state.session_that_asks(wrapper.session, fields_of(command).get("msg_seq_num", 0))
+    answer = None if wrapper.is_silent else _ANSWERS.get(command[0])
     return [] if answer is None else answer(state, command)
 
 
-def _order(state: ExchangeState, command: Command) -> list[Event]:
-    get = fields_of(command).get
-    names = command[1], get("msg_seq_num"), get("account", ""), get("cl_ord_id"), get("symbol")
-    kind = get("side"), get("order_type", int(MARKET)), get("time_in_force")
-    values = get("quantity", 0), get("price", 0), get("terms"), get("memo")
-    return orders.refuse_order(state, (Kind.ENTER_ORDER, *names, *kind, *values), REFUSAL)
+def _order(state: ExchangeState, command: FullEnterOrder) -> list[Event]:
+    return orders.refuse_order(state, command, REFUSAL)
 
 
-def _by_name(to: CancelRejectedResponseTo, state: ExchangeState, command: Command) -> list[Event]:
-    fields = fields_of(command)
-    _use_name(state, fields)
+def _filled_order(state: ExchangeState, command: FullEnterFilledOrder) -> list[Event]:
+    return _order(state, faults.clients_order(command))
+
+
+def _notional_order(state: ExchangeState, command: EnterNotionalOrder) -> list[Event]:
+    return _order(state, notional_orders.order_for_shares(command, quantity=0))
+
+
+def _closing_order(state: ExchangeState, command: FullClosePosition) -> list[Event]:
+    return _order(state, account_orders.closing_order(command, command.side, command.quantity))
+
+
+def _linked_orders(state: ExchangeState, command: FullEnterLinkedOrders) -> list[Event]:
+    return linked_orders.enter_linked_orders(state, command, REFUSAL)
+
+
+def _by_name(state: ExchangeState, command: FullCancelOrder | FullReplaceOrder) -> list[Event]:
+    _use_name(state, command.session, command.cl_ord_id)
+    is_cancel = isinstance(command, FullCancelOrder)
+    to = CancelRejectedResponseTo.CANCEL if is_cancel else CancelRejectedResponseTo.REPLACE
     events = orders.change_refused(state, command, to, REFUSAL)
-    return orders.with_memo(events, command, fields.get("memo", b""))
+    return reports.with_memo(events, command, command.memo)
 
 
-def _by_id(to: CancelRejectedResponseTo, state: ExchangeState, command: Command) -> list[Event]:
-    fields = fields_of(command)
-    _use_name(state, fields)
-    event = account_orders.refused(state, CancelOrderById(*command[:5]), to, REFUSAL)
-    return [(*event, fields["memo"]) if "memo" in fields else event]
+def _by_id(state: ExchangeState, command: CancelOrderById | ChangeOrder) -> list[Event]:
+    _use_name(state, command.session, command.cl_ord_id)
+    return [account_orders.refused(state, command, REFUSAL)]
 
 
-def _mass_cancel(state: ExchangeState, command: Command) -> list[Event]:
-    _use_name(state, fields_of(command))
-    head = int(EventKind.ORDERS_CANCELED), command[1], *command[3:6], 0
-    return [head + reports.reason_fields(REFUSAL)]
+def _mass_cancel(state: ExchangeState, command: CancelOrders) -> list[Event]:
+    _use_name(state, command.session, command.cl_ord_id)
+    return [orders.orders_canceled(command, REFUSAL)]
 
 
-def _use_name(state: ExchangeState, fields: dict[str, Any]) -> None:
-    if (session := state.sessions.get(fields["session"])) is not None:
-        session.names.use(fields["cl_ord_id"])
+def _use_name(state: ExchangeState, owner: str, cl_ord_id: str) -> None:
+    if (session := state.sessions.get(owner)) is not None:
+        session.names.use(cl_ord_id)
 
 
-def _numbered(state: ExchangeState, command: Command) -> list[Event]:
-    fields = fields_of(command)
-    return numbered_orders.refuse_request(state, command, fields["number"], REFUSAL, fields["memo"])
+def _numbered(state: ExchangeState, command: numbered_orders.WithNumber) -> list[Event]:
+    return numbered_orders.refuse_request(state, command, REFUSAL)
 
 
-def _logon(state: ExchangeState, command: Command) -> list[Event]:
-    return [(int(EventKind.SESSION_REFUSED), *command[1:3], int(RejectReason.QUARANTINED))]
+def _logon(state: ExchangeState, command: OpenSession) -> list[Event]:
+    return [sessions.logon_refused(command, RejectReason.QUARANTINED)]
 
 
-def _logout(state: ExchangeState, command: Command) -> list[Event]:
+def _logout(state: ExchangeState, command: CloseSession) -> list[Event]:
     """The session ends all the same, but keeps its orders."""
-    session = state.sessions.get(command[1])
-    if session is not None and session.gateway_id == command[2]:
+    session = state.sessions.get(command.session)
+    if session is not None and session.gateway_id == command.gateway_id:
         session.cancel_on_disconnect = False
     return sessions.close_session(state, command)
 
 
-def _allocation(state: ExchangeState, command: Command) -> list[Event]:
-    head = int(EventKind.ALLOCATION_ANSWERED), command[1], fields_of(command)["alloc_id"]
-    refusal = int(AllocationRefusal.NOT_PERMITTED), SENTENCE
-    return [(*head, *refusal, False, state.dates.date, "", 0, 0, ())]
+def _allocation(state: ExchangeState, command: AllocateShares) -> list[Event]:
+    return [allocations.refused(state, command, AllocationRefusal.NOT_PERMITTED, SENTENCE)]
 
 
 def _venue_report(state: ExchangeState, command: Command) -> list[Event]:
-    get = fields_of(command).get
-    if (venue := state.routing.venues.get(command[2])) is None:
+    report = routing_children.read_report(command)
+    if (venue := state.routing.venues.get(report.venue)) is None:
         return []
-    report = get("exec_id", ""), get("quantity", 0), get("price", 0)
-    return routing_children.refused(venue, command[3], *report, SENTENCE)
+    if isinstance(report, EndChild):
+        return routing_children.refused(venue, report.child_id, "", 0, 0, SENTENCE)
+    return routing_children.refused(
+        venue, report.child_id, report.exec_id, report.quantity, report.price, SENTENCE
+    )
 
 
-_CANCEL, _REPLACE = CancelRejectedResponseTo.CANCEL, CancelRejectedResponseTo.REPLACE
-_ANSWERS: Final[dict[int, Callable[[ExchangeState, Command], list[Event]]]] = {
-    **dict.fromkeys((Kind.ENTER_ORDER, Kind.ENTER_LATE_ORDER, Kind.ENTER_FILLED_ORDER), _order),
-    **dict.fromkeys((Kind.ENTER_NOTIONAL_ORDER, Kind.CLOSE_POSITION), _order),
-    **dict.fromkeys((Kind.REPLACE_ORDER, Kind.REPLACE_BY_LATE_ORDER), partial(_by_name, _REPLACE)),
-    Kind.CANCEL_ORDER: partial(_by_name, _CANCEL),
-    Kind.CHANGE_ORDER: partial(_by_id, _REPLACE),
-    Kind.CANCEL_ORDER_BY_ID: partial(_by_id, _CANCEL),
-    Kind.CANCEL_ORDERS: _mass_cancel,
-    Kind.ENTER_LINKED_ORDERS: partial(linked_orders.enter_linked_orders, refusal=REFUSAL),
-    Kind.CANCEL_LIST: linked_orders.query_list,
-    **dict.fromkeys((Kind.ENTER_NUMBERED_ORDER, Kind.REPLACE_NUMBERED_ORDER), _numbered),
-    **dict.fromkeys((Kind.MASS_CANCEL, Kind.SET_ORDER_ENTRY), _numbered),
-    Kind.OPEN_SESSION: _logon,
-    Kind.CLOSE_SESSION: _logout,
-    Kind.ALLOCATE_SHARES: _allocation,
-    **dict.fromkeys((Kind.FILL_CHILD, Kind.END_CHILD, Kind.CORRECT_CHILD_FILL), _venue_report),
+_ANSWERS: Final[dict[int, PlainHandler]] = {
+    Kind.ENTER_ORDER: taking(FullEnterOrder, _order),
+    Kind.ENTER_LATE_ORDER: taking(FullEnterOrder, _order),
+    Kind.ENTER_FILLED_ORDER: taking(FullEnterFilledOrder, _filled_order),
+    Kind.ENTER_NOTIONAL_ORDER: taking(EnterNotionalOrder, _notional_order),
+    Kind.CLOSE_POSITION: taking(FullClosePosition, _closing_order),
+    Kind.REPLACE_ORDER: taking(FullReplaceOrder, _by_name),
+    Kind.REPLACE_BY_LATE_ORDER: taking(FullReplaceOrder, _by_name),
+    Kind.CANCEL_ORDER: taking(FullCancelOrder, _by_name),
+    Kind.CHANGE_ORDER: taking(ChangeOrder, _by_id),
+    Kind.CANCEL_ORDER_BY_ID: taking(CancelOrderById, _by_id),
+    Kind.CANCEL_ORDERS: taking(CancelOrders, _mass_cancel),
+    Kind.ENTER_LINKED_ORDERS: taking(FullEnterLinkedOrders, _linked_orders),
+    Kind.CANCEL_LIST: taking(CancelList, linked_orders.query_list),
+    Kind.ENTER_NUMBERED_ORDER: taking(EnterNumberedOrder, _numbered),
+    Kind.REPLACE_NUMBERED_ORDER: taking(ReplaceNumberedOrder, _numbered),
+    Kind.MASS_CANCEL: taking(MassCancel, _numbered),
+    Kind.SET_ORDER_ENTRY: taking(SetOrderEntry, _numbered),
+    Kind.OPEN_SESSION: taking(OpenSession, _logon),
+    Kind.CLOSE_SESSION: taking(CloseSession, _logout),
+    Kind.ALLOCATE_SHARES: taking(AllocateShares, _allocation),
+    **dict.fromkeys(routing_children.REPORT_KINDS, _venue_report),
 }

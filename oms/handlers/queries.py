@@ -9,12 +9,28 @@ Unless stated otherwise, an undefined session gets no events.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
 from typing import Any, Final
 
 from replicated_exchange.matching.types import BUY, SELL
-from replicated_exchange.oms.commands import Command, QueryOrders, split_account
-from replicated_exchange.oms.events import Event, EventKind, TradingState
+from replicated_exchange.oms import wire
+from replicated_exchange.oms.commands import (
+    FullQueryOrders,
+    QueryBook,
+    QueryInstruments,
+    QueryInstrumentStatus,
+    QueryMarketStatus,
+    QueryOrder,
+)
+from replicated_exchange.oms.events import (
+    BookReported,
+    Event,
+    EventKind,
+    InstrumentsListed,
+    InstrumentStatusReported,
+    MarketStatusReported,
+    TradingState,
+)
+from replicated_exchange.oms.events.parts import in_parts
 from replicated_exchange.oms.state.exchange_state import ExchangeState
 from replicated_exchange.oms.state.order_state import Order
 from replicated_exchange.oms.state.sessions import VISITS_PER_UNIT
@@ -38,31 +54,32 @@ _LISTINGS_PER_UNIT: Final = 5
 _SPECIAL_PER_UNIT: Final = 15
 
 
-def query_order(state: ExchangeState, command: Command) -> list[Event]:
+def query_order(state: ExchangeState, command: QueryOrder) -> list[Event]:
     """Only the name identifies the order. If there is none, the other fields are
     echoed, even to an undefined session."""
-    _, owner, msg_seq_num, cl_ord_id, symbol, side = command
-    session = state.session_that_asks(owner, msg_seq_num)
+    owner, cl_ord_id = command.session, command.cl_ord_id
+    session = state.session_that_asks(owner, command.msg_seq_num)
     if session is not None:
         order = session.names.target(cl_ord_id)
         if isinstance(order, Order):
             return [_described(EventKind.ORDER_STATUS_REPORTED, order)]
     kind = EventKind.ORDER_STATUS_REPORTED
-    return [reports.without_order(kind, owner, cl_ord_id, "", symbol, side)]
+    return [reports.without_order(kind, owner, cl_ord_id, "", command.symbol, command.side)]
 
 
-def query_orders(state: ExchangeState, command: Command) -> list[Event]:
+def query_orders(state: ExchangeState, command: FullQueryOrders) -> list[Event]:
     """Each page counts all matching orders for `total` and `remaining`. With a filter that visits
     all orders of the session. An index would slow every order entry, for a query that is used after
     a disconnect."""
-    plain, account = split_account(command, QueryOrders._fields)
-    _, owner, msg_seq_num, request_id, symbol, side, after_order_id = plain
-    session = state.session_that_asks(owner, msg_seq_num)
+    session = state.session_that_asks(command.session, command.msg_seq_num)
     if session is None:
         return []
-    account = session.only(account)  # a session with one account is free to send any Account(1)
+    request_id = command.request_id
+    symbol, side = command.symbol, command.side
+    # A session with one account is free to send any Account(1).
+    account = session.only(command.account)
     through = state.last_order_reference_number
-    after = min(max(after_order_id, 0), through)
+    after = min(max(command.after_order_id, 0), through)
     choice = symbol, side, account
     is_valid = side in (0, BUY, SELL) and (not account or session.trades_for(account))
     later = session.count_orders(after, through, *choice) if is_valid else 0
@@ -71,8 +88,7 @@ def query_orders(state: ExchangeState, command: Command) -> list[Event]:
     charge(state, visits // VISITS_PER_UNIT)
     if not listed:
         foreign = "" if session.trades_for(account) else account
-        nothing = reports.without_order(EventKind.ORDER_LISTED, owner, "", foreign, symbol, side)
-        return [(*nothing, request_id, 0, 0)]
+        return [reports.no_order_listed(command.session, request_id, foreign, symbol, side)]
     total = session.count_orders(0, after, *choice) + later
     order_ids: list[int] = []
     while len(order_ids) < listed:
@@ -99,17 +115,8 @@ def _described(kind: EventKind, order: Order, *more: Any) -> Event:
     return reports.order_event(kind, order, *more, *reports.end_of_status(order))
 
 
-def in_parts(head: Event, rows: Sequence[Any], size: int) -> list[Event]:
-    """At least one event: `head`, the number of rows in later events, and up to `size` rows."""
-    return [
-        (*head, max(len(rows) - first - size, 0), tuple(rows[first : first + size]))
-        for first in range(0, max(len(rows), 1), size)
-    ]
-
-
-def query_instruments(state: ExchangeState, command: Command) -> list[Event]:
-    _, owner, msg_seq_num, request_id, symbol = command
-    if state.session_that_asks(owner, msg_seq_num) is None:
+def query_instruments(state: ExchangeState, command: QueryInstruments) -> list[Event]:
+    if state.session_that_asks(command.session, command.msg_seq_num) is None:
         return []
     rows = [
         (
@@ -120,44 +127,71 @@ def query_instruments(state: ExchangeState, command: Command) -> list[Event]:
             each.instrument.reference_price,
             int(each.trading_state),
         )
-        for each in state.listings_of(symbol)
+        for each in state.listings_of(command.symbol)
     ]
     charge(state, len(rows))
-    head = (int(EventKind.INSTRUMENTS_LISTED), owner, request_id, len(rows))
-    return in_parts(head, rows, INSTRUMENTS_PER_EVENT)
+    parts = (
+        InstrumentsListed(
+            EventKind.INSTRUMENTS_LISTED,
+            command.session,
+            command.request_id,
+            total=len(rows),
+            remaining=remaining,
+            rows=some,
+        )
+        for some, remaining in in_parts(rows, INSTRUMENTS_PER_EVENT)
+    )
+    return [*map(wire.whole, parts)]
 
 
-def query_instrument_status(state: ExchangeState, command: Command) -> list[Event]:
-    _, owner, msg_seq_num, request_id, symbol = command
-    if state.session_that_asks(owner, msg_seq_num) is None:
+def query_instrument_status(state: ExchangeState, command: QueryInstrumentStatus) -> list[Event]:
+    if state.session_that_asks(command.session, command.msg_seq_num) is None:
         return []
-    head = (int(EventKind.INSTRUMENT_STATUS_REPORTED), owner, request_id, symbol)
-    listing = state.listings.get(symbol)
-    if listing is None:
-        return [(*head, False, int(TradingState.CLOSED), 0, 0, 0, ())]
-    prices = (listing.last_price, listing.band_low, listing.band_high)
-    return [(*head, True, int(listing.trading_state), *prices, listing.day.values())]
+    listing = state.listings.get(command.symbol)
+    status = InstrumentStatusReported(
+        EventKind.INSTRUMENT_STATUS_REPORTED,
+        command.session,
+        command.request_id,
+        command.symbol,
+        is_known=listing is not None,
+        trading_state=int(listing.trading_state if listing else TradingState.CLOSED),
+        last_price=listing.last_price if listing else 0,
+        band_low=listing.band_low if listing else 0,
+        band_high=listing.band_high if listing else 0,
+        day=listing.day.values() if listing else (),
+    )
+    return [wire.whole(status)]
 
 
-def query_market_status(state: ExchangeState, command: Command) -> list[Event]:
-    _, owner, msg_seq_num, request_id = command
-    if state.session_that_asks(owner, msg_seq_num) is None:
+def query_market_status(state: ExchangeState, command: QueryMarketStatus) -> list[Event]:
+    if state.session_that_asks(command.session, command.msg_seq_num) is None:
         return []
     states = [listing.trading_state for listing in state.listings.values()]
     charge(state, len(states) // _LISTINGS_PER_UNIT)
+    # The event has one count for each trading state, in the order of the enumeration.
     counts = [states.count(trading_state) for trading_state in TradingState]
-    return [(int(EventKind.MARKET_STATUS_REPORTED), owner, request_id, *counts)]
+    kind = EventKind.MARKET_STATUS_REPORTED
+    return [wire.whole(MarketStatusReported(kind, command.session, command.request_id, *counts))]
 
 
-def query_book(state: ExchangeState, command: Command) -> list[Event]:
-    _, owner, msg_seq_num, request_id, symbol, depth = command
-    if state.session_that_asks(owner, msg_seq_num) is None:
+def query_book(state: ExchangeState, command: QueryBook) -> list[Event]:
+    if state.session_that_asks(command.session, command.msg_seq_num) is None:
         return []
-    head = (int(EventKind.BOOK_REPORTED), owner, request_id, symbol)
-    listing = state.listings.get(symbol)
-    if listing is None:
-        return [(*head, False, 0, (), (), ())]
-    levels = min(depth, BOOK_LEVELS_MAX) if depth > 0 else BOOK_LEVELS_MAX
-    bids, asks = listing.depth(BUY, levels), listing.depth(SELL, levels)
-    charge(state, len(bids) + len(asks) + units_of_depth(state, listing))
-    return [(*head, True, listing.last_price, tuple(bids), tuple(asks), listing.day.values())]
+    listing = state.listings.get(command.symbol)
+    levels = min(command.depth, BOOK_LEVELS_MAX) if command.depth > 0 else BOOK_LEVELS_MAX
+    bids = tuple(listing.depth(BUY, levels)) if listing else ()
+    asks = tuple(listing.depth(SELL, levels)) if listing else ()
+    if listing is not None:
+        charge(state, len(bids) + len(asks) + units_of_depth(state, listing))
+    book = BookReported(
+        EventKind.BOOK_REPORTED,
+        command.session,
+        command.request_id,
+        command.symbol,
+        is_known=listing is not None,
+        last_price=listing.last_price if listing else 0,
+        bids=bids,
+        asks=asks,
+        day=listing.day.values() if listing else (),
+    )
+    return [wire.whole(book)]

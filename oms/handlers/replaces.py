@@ -6,7 +6,10 @@ from collections.abc import Sequence
 from typing import Final
 
 from replicated_exchange.matching.types import PEGGED
-from replicated_exchange.oms.commands import SAME_TIME_IN_FORCE, Command, ReplaceOrder
+from replicated_exchange.oms.commands import (
+    SAME_TIME_IN_FORCE,
+    FullReplaceOrder,
+)
 from replicated_exchange.oms.events import (
     CancelReason,
     CancelRejectedResponseTo,
@@ -20,7 +23,6 @@ from replicated_exchange.oms.handlers.orders import (
     mismatch,
     refusal_of_other_account,
     report_executions,
-    with_memo,
 )
 from replicated_exchange.oms.state.exchange_state import ExchangeState
 from replicated_exchange.oms.state.order_state import (
@@ -65,31 +67,21 @@ from replicated_exchange.oms.trading.terms_checks import (
 from replicated_exchange.oms.trading.turn_rules import only_reduces
 
 _REPLACE: Final = CancelRejectedResponseTo.REPLACE
-_PLAIN_FIELDS: Final = len(ReplaceOrder._fields)
-"""The number of fields before the optional terms."""
-_OPTIONAL: Final = None, "", b"", ""
 
 
-def replace_order(state: ExchangeState, command: Command) -> list[Event]:
-    if len(command) == _PLAIN_FIELDS:
-        return _replace(state, command, None, "", "")
-    plain, fields, said_order_id, memo, said_account = _taken_apart(command)
-    return with_memo(_replace(state, plain, fields, said_order_id, said_account), plain, memo)
+def replace_order(state: ExchangeState, command: FullReplaceOrder) -> list[Event]:
+    events = _replace(state, command)
+    return reports.with_memo(events, command, command.memo) if command.memo else events
 
 
-def _replace(
-    state: ExchangeState,
-    command: Command,
-    fields: Sequence[int] | None,
-    said_order_id: str,
-    said_account: str,
-) -> list[Event]:
-    _, owner, msg_seq_num, cl_ord_id, original, symbol, side, order_type, tif, quantity, price = (
-        command
-    )
-    order = find_order_to_change(state, owner, msg_seq_num, cl_ord_id, original)
+def _replace(state: ExchangeState, command: FullReplaceOrder) -> list[Event]:
+    order = find_order_to_change(state, command)
     if not isinstance(order, Order):
         return change_refused(state, command, _REPLACE, order)
+    cl_ord_id = command.cl_ord_id
+    quantity, price = command.quantity, command.price
+    tif = command.time_in_force
+    fields: Sequence[int] | None = command.terms
     if fields is not None and in_midpoint_book(order) and as_terms(fields) == SAME_AT_MIDPOINT:
         fields = None
     if fields is None and order.order_type == PEGGED and price == 0:
@@ -99,10 +91,10 @@ def _replace(
         if fields is not None and not as_terms(fields).expire_time_ns:
             fields = as_terms(fields)._replace(expire_time_ns=terms_of(order).expire_time_ns)
     terms = None if fields is None else terms_that_change(order, as_terms(fields))
-    session = state.sessions[owner]
+    session = state.sessions[command.session]
     refusal = refusal_while_routed(state, order) if state.routing.parents else None
-    if refusal is None and said_account and said_account != order.account:
-        refusal = refusal_of_other_account(session, order, said_account)
+    if refusal is None and command.account and command.account != order.account:
+        refusal = refusal_of_other_account(session, order, command.account)
     mandate = session.mandate_for(order.account)
     if refusal is None and (mandate.statuses or not session.takes_orders):
         more, reduces = quantity - order.quantity, only_reduces(order, quantity, price, terms)
@@ -110,14 +102,20 @@ def _replace(
             state, session, mandate, order.symbol, order.side, more, reduces
         )
     if refusal is None and (
-        symbol != order.symbol
-        or side != order.side
-        or order_type != order.order_type
+        command.symbol != order.symbol
+        or command.side != order.side
+        or command.order_type != order.order_type
         or tif != order.time_in_force
-        or (said_order_id and said_order_id != str(order.order_id))
+        or (command.order_id and command.order_id != str(order.order_id))
     ):
-        kind = {"side": side, "order_type": order_type, "time_in_force": tif}
-        refusal = mismatch(order, symbol=symbol, **kind, order_id=said_order_id)
+        refusal = mismatch(
+            order,
+            symbol=command.symbol,
+            side=command.side,
+            order_type=command.order_type,
+            time_in_force=tif,
+            order_id=command.order_id,
+        )
     if refusal is None and 0 < quantity <= order.cum_qty:
         if not state.rules.replace_can_fill:
             return cancel_open_order(state, order, int(CancelReason.USER), cl_ord_id)
@@ -131,22 +129,12 @@ def _replace(
     return replace_open_order(state, order, cl_ord_id, quantity, price, terms)
 
 
-def replace_by_late_order(state: ExchangeState, command: Command) -> list[Event]:
+def replace_by_late_order(state: ExchangeState, command: FullReplaceOrder) -> list[Event]:
     """Reject a ReplaceOrder that waited through an outage. The original order is unchanged."""
-    command, _, _, memo, _ = _taken_apart(command)
-    found = find_order_to_change(state, *command[1:5])
+    found = find_order_to_change(state, command)
     refusal = (RejectReason.EXCHANGE_WAS_AWAY, "", "") if isinstance(found, Order) else found
-    return with_memo(change_refused(state, command, _REPLACE, refusal), command, memo)
-
-
-def _taken_apart(command: Command) -> tuple[Command, Sequence[int] | None, str, bytes, str]:
-    """Split a ReplaceOrder into its fixed fields, its terms (None if absent), and its order_id,
-    memo and account (empty if absent)."""
-    more = len(command) - _PLAIN_FIELDS
-    if not 0 <= more <= len(_OPTIONAL):
-        raise ValueError(f"wrong number of values to unpack: {command!r}")
-    terms, order_id, memo, account = tuple(command[_PLAIN_FIELDS:]) + _OPTIONAL[more:]
-    return command[:_PLAIN_FIELDS], terms, order_id, memo, account
+    events = change_refused(state, command, _REPLACE, refusal)
+    return reports.with_memo(events, command, command.memo)
 
 
 def terms_that_change(order: Order, terms: Terms) -> Terms | None:

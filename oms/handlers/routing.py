@@ -6,7 +6,7 @@ from itertools import starmap
 from typing import Final
 
 from replicated_exchange.matching.types import BUY, SELL, is_within
-from replicated_exchange.oms.commands import Command, ReportVenue
+from replicated_exchange.oms.commands import FullReportVenue
 from replicated_exchange.oms.events import Event
 from replicated_exchange.oms.events.routing import OF_THE_ROUTER
 from replicated_exchange.oms.handlers.routing_fill_corrections import follow_resting_orders
@@ -24,20 +24,19 @@ _QUOTE_UNITS: Final = 3
 _LEVELS_PER_UNIT: Final = 2
 
 
-def report_venue(state: ExchangeState, command: Command) -> list[Event]:
-    if len(command) == len(ReportVenue._fields):
-        command = (*command, ())
-    _, session, name, is_up, latency_us, rows, levels = command
-    venue = reporting_venue(state, session, name)
+def report_venue(state: ExchangeState, command: FullReportVenue) -> list[Event]:
+    venue = reporting_venue(state, command.session, command.venue)
     if venue is None:
         return []
     was_usable = state.routing.is_usable(venue, state.last_time_ns)
-    venue.alive_ns, venue.latency_us = state.last_time_ns if is_up else 0, max(latency_us, 0)
+    venue.alive_ns = state.last_time_ns if command.is_up else 0
+    venue.latency_us = max(command.latency_us, 0)
     if state.lost_history.gaps:  # a router may have stayed logged on through a rescue
         venue.alive_ns = 0
-    if not is_up:
-        rows = [(symbol, 0, 0, 0, 0) for symbol in venue.quotes]
-    depth = {symbol: sides for symbol, *sides in levels}
+    rows = command.quotes
+    if not command.is_up:
+        rows = tuple((symbol, 0, 0, 0, 0) for symbol in venue.quotes)
+    depth = {symbol: (bids, offers) for symbol, bids, offers in command.depth}
     for symbol, bid, bid_qty, ask, ask_qty in rows:
         if (listing := state.listings.get(symbol)) is not None:
             quote = Quote(*_side(bid, bid_qty), *_side(ask, ask_qty))

@@ -8,18 +8,23 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from itertools import islice
-from typing import Final
+from typing import Final, NamedTuple, TypeAlias
 
 from replicated_exchange.matching.types import BUY
+from replicated_exchange.oms import wire
 from replicated_exchange.oms.accounts.fee_rates import Rate
 from replicated_exchange.oms.commands import (
     Command,
     CommandKind,
-    CorrectChildFill,
     EndChild,
-    FillChild,
+    FullFillChild,
 )
-from replicated_exchange.oms.events import Event, EventKind, Liquidity
+from replicated_exchange.oms.events import (
+    ChildEnded,
+    Event,
+    EventKind,
+    VenueReportRefused,
+)
 from replicated_exchange.oms.events.routing import OF_THE_ROUTER
 from replicated_exchange.oms.handlers.routing import drop_used_price, reporting_venue
 from replicated_exchange.oms.handlers.routing_fill_corrections import (
@@ -43,26 +48,56 @@ from replicated_exchange.oms.trading.work import Piece, has_needs, queue_job, sp
 _BOOKING_UNITS: Final = 40
 _MOST_WAITING: Final = 200
 """Children whose reports wait with a correction, and such reports of one child."""
-_FILL, _END, _CORRECTION = (len(each._fields) for each in (FillChild, EndChild, CorrectChildFill))
-_LENGTHS: Final = {
-    CommandKind.FILL_CHILD: (_FILL, _FILL + 1, _FILL + 2),
-    CommandKind.END_CHILD: (_END,),
-    CommandKind.CORRECT_CHILD_FILL: (_CORRECTION, _CORRECTION + 2),
+
+
+class _StatedCorrection(NamedTuple):
+    """CorrectChildFill with the venue's CumQty(14) and LastQty(32). It has both or neither."""
+
+    kind: int
+    session: str
+    venue: str
+    child_id: int
+    exec_id: str
+    exec_ref_id: str
+    quantity: int
+    price: int
+    cum_qty: int | None = None
+    last_qty: int | None = None
+
+
+Report: TypeAlias = FullFillChild | EndChild | _StatedCorrection
+
+_READERS: Final[dict[int, Callable[[Command], Report]]] = {
+    CommandKind.FILL_CHILD: wire.reader(FullFillChild),
+    CommandKind.END_CHILD: wire.reader(EndChild),
+    CommandKind.CORRECT_CHILD_FILL: wire.reader(_StatedCorrection),
 }
+REPORT_KINDS: Final = tuple(_READERS)
+
+
+def read_report(command: Command) -> Report:
+    """Raises ValueError for a wrong number of fields."""
+    report = _READERS[command[0]](command)
+    if isinstance(report, _StatedCorrection) and (report.cum_qty is None) != (
+        report.last_qty is None
+    ):
+        raise ValueError(f"too few or too many values to unpack in {command!r}")
+    return report
 
 
 def take_report(state: ExchangeState, command: Command) -> list[Event]:
     """The handler of FillChild, EndChild and CorrectChildFill. A correction waits for long work, as
-    a bust does. It changes the venue's CumQty(14), so the child's later reports wait behind it."""
-    _, session, name, child_id, *_ = command
-    if len(command) not in _LENGTHS[command[0]]:  # also of a report that waits or is ignored
-        raise ValueError(f"too few or too many values to unpack in {command!r}")
-    venue, waiting = reporting_venue(state, session, name), state.venue_fills.waiting
+    a bust does. It changes the venue's CumQty(14), so the child's later reports wait behind it.
+    The handler takes the plain command, because the state keeps a waiting one as it has arrived."""
+    report = read_report(command)
+    venue = reporting_venue(state, report.session, report.venue)
     if venue is None:
         return []
-    is_correction = command[0] == CommandKind.CORRECT_CHILD_FILL
+    child_id = report.child_id
+    waiting = state.venue_fills.waiting
+    is_correction = isinstance(report, _StatedCorrection)
     if child_id not in waiting and (not is_correction or _can_correct(state, child_id)):
-        return _HANDLERS[command[0]](state, venue, command)
+        return _judge(state, venue, report)
     if len(waiting) >= _MOST_WAITING or len(waiting.get(child_id, ())) >= _MOST_WAITING:
         return refused(venue, child_id, "", 0, 0, "too many corrections wait for long work")
     waiting.setdefault(child_id, []).append(tuple(command))
@@ -83,10 +118,10 @@ def _fills_at(state: ExchangeState, venue: Venue, child_id: int) -> FilledChild 
     return filled if filled is not None and filled.venue == venue.name else None
 
 
-def _fill_child(state: ExchangeState, venue: Venue, command: Command) -> list[Event]:
-    child_id, exec_id, quantity, price, *more = command[3:]
-    cum_qty: int | None = more[0] if more else None
-    problem: str = more[1] if len(more) > 1 else ""
+def _fill_child(state: ExchangeState, venue: Venue, report: FullFillChild) -> list[Event]:
+    child_id, exec_id = report.child_id, report.exec_id
+    quantity, price, cum_qty = report.quantity, report.price, report.cum_qty
+    problem = report.problem
     child, filled = venue.children.get(child_id), _fills_at(state, venue, child_id)
     if (child_id, exec_id) in state.routing.old_fills or (filled and filled.fill_named(exec_id)):
         return []
@@ -140,16 +175,21 @@ def _problem_of_place(child: Child, filled: FilledChild | None, quantity: int, c
     return f"{stated}, and the first {earlier} are booked" if cum_qty - quantity < earlier else ""
 
 
-def _correct_child_fill(state: ExchangeState, venue: Venue, command: Command) -> list[Event]:
-    child_id, exec_id, exec_ref_id, quantity, price, *stated = command[3:]
+def _correct_child_fill(
+    state: ExchangeState, venue: Venue, report: _StatedCorrection
+) -> list[Event]:
+    child_id, exec_id, exec_ref_id = report.child_id, report.exec_id, report.exec_ref_id
+    quantity, price = report.quantity, report.price
     filled = _fills_at(state, venue, child_id)
     fill = filled.fill_named(exec_ref_id) if filled else None
     if filled and filled.fill_named(exec_id) and exec_id != exec_ref_id:
         return []
     unplaced = [each for each in filled.fills if each.is_unplaced] if filled else []
-    is_unsure = bool(unplaced) and (fill is None or (fill.is_unplaced and bool(stated)))
+    is_unsure = bool(unplaced) and (
+        fill is None or (fill.is_unplaced and report.cum_qty is not None)
+    )
     if filled and is_unsure:
-        fill = _changed_fill(filled, [fill] if fill else unplaced, quantity, stated)
+        fill = _changed_fill(filled, [fill] if fill else unplaced, report)
     if fill is None and is_unsure:
         problem = (
             f"fill {unplaced[0].number} was booked from a status or by an operator, and the shares "
@@ -173,21 +213,20 @@ def _correct_child_fill(state: ExchangeState, venue: Venue, command: Command) ->
     return refused(venue, child_id, exec_id, quantity, price, problem)
 
 
-def _changed_fill(
-    child: FilledChild, fills: list[Fill], quantity: int, stated: list[int]
-) -> Fill | None:
-    """The one of these fills that a report leaves `quantity` shares. Such a fill may stand for
+def _changed_fill(child: FilledChild, fills: list[Fill], report: _StatedCorrection) -> Fill | None:
+    """The one of these fills to which a report gives its shares. Such a fill may stand for
     several of the venue, so the venue's CumQty(14) must show that the report is about all of it."""
-    if len(stated) != 2:
+    if report.cum_qty is None:
         return None
-    cum_qty, last_qty = stated
-    shares_before = quantity + child.filled_qty - cum_qty
+    shares_before = report.quantity + child.filled_qty - report.cum_qty
     found = [each for each in fills if each.quantity == shares_before]
-    return found[0] if len(found) == 1 and last_qty == (quantity or shares_before) else None
+    fits_last_qty = report.last_qty == (report.quantity or shares_before)
+    return found[0] if len(found) == 1 and fits_last_qty else None
 
 
-def _end_child(state: ExchangeState, venue: Venue, command: Command) -> list[Event]:
-    child_id, cum_qty, cum_value = command[3:]
+def _end_child(state: ExchangeState, venue: Venue, report: EndChild) -> list[Event]:
+    child_id = report.child_id
+    cum_qty, cum_value = report.cum_qty, report.cum_value
     child = venue.children.get(child_id)
     if child is None or child.has_ended:
         return []
@@ -206,11 +245,12 @@ def _end_child(state: ExchangeState, venue: Venue, command: Command) -> list[Eve
     return book_or_wait(state, child)
 
 
-_HANDLERS: Final[dict[int, Callable[[ExchangeState, Venue, Command], list[Event]]]] = {
-    CommandKind.FILL_CHILD: _fill_child,
-    CommandKind.END_CHILD: _end_child,
-    CommandKind.CORRECT_CHILD_FILL: _correct_child_fill,
-}
+def _judge(state: ExchangeState, venue: Venue, report: Report) -> list[Event]:
+    if isinstance(report, FullFillChild):
+        return _fill_child(state, venue, report)
+    if isinstance(report, EndChild):
+        return _end_child(state, venue, report)
+    return _correct_child_fill(state, venue, report)
 
 
 def problem_of_fill(state: ExchangeState, child: Child, quantity: int, price: int) -> str:
@@ -248,8 +288,17 @@ def refused(
     if (child := venue.children.get(child_id)) is not None and not child.has_ended:
         child.problem = problem
     venue.refused += 1
-    report = exec_id, quantity, price, problem
-    return [(int(EventKind.VENUE_REPORT_REFUSED), OF_THE_ROUTER, child_id, venue.name, *report)]
+    refusal = VenueReportRefused(
+        EventKind.VENUE_REPORT_REFUSED,
+        OF_THE_ROUTER,
+        child_id,
+        venue.name,
+        exec_id,
+        quantity,
+        price,
+        problem,
+    )
+    return [wire.whole(refusal)]
 
 
 def book_or_wait(state: ExchangeState, child: Child) -> list[Event]:
@@ -290,11 +339,11 @@ def _take_waiting(state: ExchangeState) -> list[Event]:
     if child_id is None:
         return []
     spend(state, _BOOKING_UNITS)
-    command = waiting[child_id].pop(0)
+    report = read_report(waiting[child_id].pop(0))
     if not waiting[child_id]:
         del waiting[child_id]
-    venue = state.routing.venues.get(command[2])
-    return [] if venue is None else _HANDLERS[command[0]](state, venue, command)
+    venue = state.routing.venues.get(report.venue)
+    return [] if venue is None else _judge(state, venue, report)
 
 
 def _book(state: ExchangeState, child: Child) -> list[Event]:
@@ -309,8 +358,16 @@ def _book(state: ExchangeState, child: Child) -> list[Event]:
     if child.has_ended:
         routing.remove(child)
         returned_qty = child.quantity - child.filled_qty
-        head = int(EventKind.CHILD_ENDED), OF_THE_ROUTER, child.child_id, child.venue
-        trading.events.append((*head, order.order_id, child.filled_qty, returned_qty))
+        ended = ChildEnded(
+            EventKind.CHILD_ENDED,
+            OF_THE_ROUTER,
+            child.child_id,
+            child.venue,
+            order.order_id,
+            child.filled_qty,
+            returned_qty,
+        )
+        trading.events.append(wire.whole(ended))
         if returned_qty:
             routing.parents[child.order_id].missed.append((child.venue, child.price))
         drop_used_price(state, child)
@@ -349,9 +406,6 @@ def _executed(
         if position.account.lends_at_marks:
             step_bps = state.mark_rules.credit_step_bps
             position.security.note_venue_fill(order.side == BUY, price, step_bps)
-    trade = quantity, price, 0, int(Liquidity.REMOVED)
-    terms, *link = reports.terms_and_link(order) or ((),)
     if kept is not None:
-        kept.fee, link = fee, [link[0] if link else (), number]
-    more = terms, fee, child.venue, child.child_id, exec_id, *link
-    return reports.order_event(EventKind.ORDER_EXECUTED_AWAY, order, *trade, *more)
+        kept.fee = fee
+    return reports.order_executed_away(order, child, exec_id, quantity, price, fee, number)

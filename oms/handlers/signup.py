@@ -6,15 +6,16 @@ from __future__ import annotations
 import re
 from typing import Final
 
+from replicated_exchange.oms import wire
 from replicated_exchange.oms.accounts.limits import NO_LIMITS, Scope, Setter
 from replicated_exchange.oms.commands import (
-    Command,
     CommandKind,
     FullAddReferenceData,
     FullAddUser,
     SetLimits,
+    SignUp,
 )
-from replicated_exchange.oms.events import Event, EventKind
+from replicated_exchange.oms.events import Event, EventKind, PayoutsBlocked, UsersReported
 from replicated_exchange.oms.events.users import TO_WEB_GATEWAYS, UserRole
 from replicated_exchange.oms.handlers.accounts import set_limits
 from replicated_exchange.oms.handlers.reference_data import add_reference_data
@@ -77,9 +78,12 @@ def refusal_of_person(
     return None
 
 
-def sign_up(state: ExchangeState, command: Command) -> list[Event]:
-    _, session, attempt_id, name, key_id, address, mailbox, digest, password = command
-    if session != TO_WEB_GATEWAYS or not key_id or {len(address), len(mailbox)} != {DIGEST_BYTES}:
+def sign_up(state: ExchangeState, command: SignUp) -> list[Event]:
+    name = command.name
+    digest = command.invitation
+    key_id, address, mailbox = command.key_id, command.address, command.mailbox
+    has_digests = {len(address), len(mailbox)} == {DIGEST_BYTES}
+    if command.session != TO_WEB_GATEWAYS or not key_id or not has_digests:
         return []
     if refusal_of_entry(state, digest) or refusal_of_person(state, name, key_id, address, mailbox):
         return []
@@ -90,15 +94,22 @@ def sign_up(state: ExchangeState, command: Command) -> list[Event]:
     signups.put_address(user, address, mailbox)
     team = invitation.team if invitation else ""
     events = [] if team else _open_account(state, name)
-    trader = user, team or name, int(UserRole.TRADER), (password, "", b"")
-    (kind, owner, _, *rest), *sessions = add_user(state, FullAddUser(CommandKind.ADD_USER, *trader))
+    trader = FullAddUser(
+        CommandKind.ADD_USER,
+        name=user,
+        account=team or name,
+        role=int(UserRole.TRADER),
+        credentials=(command.password, "", b""),
+    )
+    reported, *sessions = add_user(state, trader)
+    answer = wire.read(UsersReported, reported)._replace(request_id=command.attempt_id)
     if not team:
         add_customer(state, name)
     if invitation and state.rules.keeps_cohorts:
         use = invitation_id(digest), invitation.used + 1, state.last_time_ns // 10**9
         opened = ("", 0) if team else (name, signups.rules.cash)
         state.cohorts.add(Invited(user, *use, *opened), invitation.note, invitation.has_ranking)
-    return [*events, *sessions, (kind, owner, attempt_id, *rest)]
+    return [*events, *sessions, wire.whole(answer)]
 
 
 def _open_account(state: ExchangeState, name: str) -> list[Event]:
@@ -106,13 +117,19 @@ def _open_account(state: ExchangeState, name: str) -> list[Event]:
     state.signups.accounts += 1
     account = name, rules.firm or name, rules.max_order_quantity, rules.max_order_value
     funds = name, rules.account_type, rules.cash
-    events = add_reference_data(
-        state, FullAddReferenceData(CommandKind.ADD_REFERENCE_DATA, (), (account,), (), (funds,))
+    added = FullAddReferenceData(
+        CommandKind.ADD_REFERENCE_DATA,
+        instruments=(),
+        accounts=(account,),
+        sessions=(),
+        funds=(funds,),
     )
+    events = add_reference_data(state, added)
     if rules.limits != NO_LIMITS:
         whose = int(Setter.EXCHANGE), int(Scope.ACCOUNT), name
         events += set_limits(state, SetLimits(CommandKind.SET_LIMITS, *whose, rules.limits))
     if rules.cash and not rules.allows_payouts:
         state.bookings.blocks[name] = BLOCK_NOTE
-        events.append((int(EventKind.PAYOUTS_BLOCKED), "", name, True, BLOCK_NOTE))
+        kind = EventKind.PAYOUTS_BLOCKED
+        events.append(wire.whole(PayoutsBlocked(kind, "", name, is_blocked=True, note=BLOCK_NOTE)))
     return events

@@ -2,24 +2,27 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from itertools import islice
 from typing import Any, Final
 
+from replicated_exchange.oms import wire
 from replicated_exchange.oms.commands import (
-    Command,
+    ChangePassword,
+    EndLogin,
     FullAddUser,
     FullAddUserKey,
+    QueryUsers,
     RevokeUser,
     RevokeUserKey,
     SetPassword,
     SetUserRole,
 )
 from replicated_exchange.oms.credentials import WITHHELD
-from replicated_exchange.oms.events import Event, EventKind, UserRevoked
+from replicated_exchange.oms.events import Event, EventKind, UserRevoked, UsersReported
+from replicated_exchange.oms.events.parts import in_parts
 from replicated_exchange.oms.events.users import TO_OPERATIONS_PAGES, TO_WEB_GATEWAYS, UserRole
 from replicated_exchange.oms.handlers.accounts import RefusedError, no_such
-from replicated_exchange.oms.handlers.queries import in_parts
 from replicated_exchange.oms.state.exchange_state import ExchangeState
 from replicated_exchange.oms.state.users import (
     ENDED_LOGINS_MAX,
@@ -38,7 +41,6 @@ USERS_LISTED_AT_ONCE = 1_000
 _USER_UNITS: Final = 3
 _QUERIES_WAITING_MAX: Final = 1_024
 """One for each client that the cluster can have. A further query completes them at once."""
-_USERS_REPORTED: Final = int(EventKind.USERS_REPORTED)
 
 
 def check_firm(state: ExchangeState, command: FullAddUser) -> None:
@@ -162,21 +164,19 @@ def revoke_user_key(state: ExchangeState, command: RevokeUserKey) -> list[Event]
     return put_user(state, user.without_key(key_id))
 
 
-def end_login(state: ExchangeState, command: Command) -> list[Event]:
-    _, owner, name, generation, login = command
-    user = logged_in_user(state, owner, name, generation)
-    if user is None or user.has_ended(login):
+def end_login(state: ExchangeState, command: EndLogin) -> list[Event]:
+    user = logged_in_user(state, command.session, command.name, command.generation)
+    if user is None or user.has_ended(command.login):
         return []
-    ended = sorted((*user.ended_logins, login))[-ENDED_LOGINS_MAX:]
+    ended = sorted((*user.ended_logins, command.login))[-ENDED_LOGINS_MAX:]
     return put_user(state, user._replace(ended_logins=tuple(ended)))
 
 
-def change_password(state: ExchangeState, command: Command) -> list[Event]:
-    _, owner, name, generation, password = command
-    user = logged_in_user(state, owner, name, generation)
+def change_password(state: ExchangeState, command: ChangePassword) -> list[Event]:
+    user = logged_in_user(state, command.session, command.name, command.generation)
     if user is None:
         return []
-    return put_user(state, with_logins_ended(state, user.with_password(password)))
+    return put_user(state, with_logins_ended(state, user.with_password(command.password)))
 
 
 def check_user(state: ExchangeState, command: FullAddUserKey | SetPassword) -> User:
@@ -190,18 +190,15 @@ def set_password(state: ExchangeState, command: SetPassword) -> list[Event]:
     return put_user(state, with_logins_ended(state, user))
 
 
-def query_users(state: ExchangeState, command: Command) -> list[Event]:
+def query_users(state: ExchangeState, command: QueryUsers) -> list[Event]:
     """Many users are listed by a job, which answers the queries of one owner in turn."""
-    _, owner, request_id = command
+    owner, request_id = command.session, command.request_id
     if not state.rules.separates_users:
-        head = _USERS_REPORTED, TO_WEB_GATEWAYS, request_id
-        return in_parts(head, state.users.rows(), USERS_PER_EVENT)
+        return _reports(TO_WEB_GATEWAYS, request_id, state.users.rows())
     if owner not in (TO_WEB_GATEWAYS, TO_OPERATIONS_PAGES, ""):
         return []
     if len(state.users) <= USERS_LISTED_AT_ONCE:
-        return in_parts(
-            (_USERS_REPORTED, owner, request_id), _rows(owner, state.users), USERS_PER_EVENT
-        )
+        return _reports(owner, request_id, _rows(owner, state.users))
     job, events = (int(JobKind.LIST_USERS), owner), []
     if len(state.work.waiting.get(job, ())) > _QUERIES_WAITING_MAX:
         events = finish_job(state, JobKind.LIST_USERS, owner)
@@ -218,11 +215,21 @@ def _list_some(state: ExchangeState, owner: str, cursor: Cursor, room: int) -> P
     spend(state, _USER_UNITS * count)
     rows = _rows(owner, islice(state.users, place, place + count))
     unseen = len(state.users) - place - count
-    parts = in_parts((_USERS_REPORTED, owner, request_id), rows, USERS_PER_EVENT)
     if not unseen:
-        return parts, (0, *later) if later else None
-    events = [(*head, left + unseen, some) for *head, left, some in parts if some]
+        return _reports(owner, request_id, rows), (0, *later) if later else None
+    events = _reports(owner, request_id, rows, unseen) if rows else []
     return events, (place + count, request_id, *later)
+
+
+def _reports(
+    owner: str, request_id: str, rows: Sequence[tuple[Any, ...]], unseen: int = 0
+) -> list[Event]:
+    """At least one UsersReported. `unseen` users may follow in the events of later entries."""
+    kind = EventKind.USERS_REPORTED
+    return [
+        wire.whole(UsersReported(kind, owner, request_id, remaining + unseen, some))
+        for some, remaining in in_parts(rows, USERS_PER_EVENT)
+    ]
 
 
 def _rows(owner: str, users: Iterable[User]) -> list[tuple[Any, ...]]:
@@ -282,4 +289,4 @@ def put_user(state: ExchangeState, user: User, request_id: str = "") -> list[Eve
     """Store a user, and report it."""
     state.users.put(user)
     owner = user.owner if state.rules.separates_users else TO_WEB_GATEWAYS
-    return [(_USERS_REPORTED, owner, request_id, 0, (user.row(),))]
+    return _reports(owner, request_id, [user.row()])

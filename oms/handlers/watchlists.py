@@ -6,10 +6,14 @@ Each command is a complete change, so two users who add symbols at once both suc
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import Final
 
-from replicated_exchange.oms.commands import Command, WatchlistAction
-from replicated_exchange.oms.events import Event, EventKind
+from replicated_exchange.oms import wire
+from replicated_exchange.oms.commands import (
+    ChangeWatchlist,
+    QueryWatchlists,
+    WatchlistAction,
+)
+from replicated_exchange.oms.events import Event, EventKind, WatchlistsReported
 from replicated_exchange.oms.state.exchange_state import ExchangeState
 from replicated_exchange.oms.state.watchlists import (
     LONGEST_WATCHLIST_NAME,
@@ -17,8 +21,6 @@ from replicated_exchange.oms.state.watchlists import (
     WATCHLISTS_PER_ACCOUNT,
     Watchlist,
 )
-
-_REPORTED: Final = int(EventKind.WATCHLISTS_REPORTED)
 
 
 class _RefusedError(Exception):
@@ -29,8 +31,9 @@ class _UnknownError(_RefusedError):
     """A command names something that does not exist."""
 
 
-def change_watchlist(state: ExchangeState, command: Command) -> list[Event]:
-    _, owner, change_id, action, number, name, new_name, symbols = command
+def change_watchlist(state: ExchangeState, command: ChangeWatchlist) -> list[Event]:
+    owner, change_id = command.session, command.change_id
+    action = command.action
     if owner not in state.sessions:
         return []
     account = state.sessions[owner].account.account
@@ -38,13 +41,13 @@ def change_watchlist(state: ExchangeState, command: Command) -> list[Event]:
         if action == WatchlistAction.CREATE:
             before = _new(state, account)
         else:
-            before = _find(state, account, number, name)
+            before = _find(state, account, command.number, command.name)
         if action == WatchlistAction.DELETE:
             state.watchlists.remove(before)
             return _answer(owner, change_id, ())
         after = before._replace(
-            name=before.name if new_name is None else new_name,
-            symbols=" ".join(_changed_symbols(state, before, action, symbols)),
+            name=before.name if command.new_name is None else command.new_name,
+            symbols=" ".join(_changed_symbols(state, before, action, command.symbols)),
             updated_ns=state.last_time_ns,
         )
         _check_name(state, after)
@@ -54,16 +57,16 @@ def change_watchlist(state: ExchangeState, command: Command) -> list[Event]:
     return _answer(owner, change_id, (after,))
 
 
-def query_watchlists(state: ExchangeState, command: Command) -> list[Event]:
-    _, owner, request_id, number, name = command
+def query_watchlists(state: ExchangeState, command: QueryWatchlists) -> list[Event]:
+    owner, request_id = command.session, command.request_id
     if owner not in state.sessions:
         return []
     account = state.sessions[owner].account.account
-    if not number and not name:
+    if not command.number and not command.name:
         listed = (each._replace(symbols="") for each in state.watchlists.of(account))
         return _answer(owner, request_id, listed)
     try:
-        return _answer(owner, request_id, (_find(state, account, number, name),))
+        return _answer(owner, request_id, (_find(state, account, command.number, command.name),))
     except _RefusedError as problem:
         return _refusal(owner, request_id, problem)
 
@@ -122,8 +125,24 @@ def _check_name(state: ExchangeState, watchlist: Watchlist) -> None:
 
 
 def _answer(owner: str, request_id: str, watchlists: Iterable[Watchlist]) -> list[Event]:
-    return [(_REPORTED, owner, request_id, "", False, tuple(map(tuple, watchlists)))]
+    answer = WatchlistsReported(
+        EventKind.WATCHLISTS_REPORTED,
+        owner,
+        request_id,
+        problem="",
+        is_unknown=False,
+        watchlists=tuple(each[:] for each in watchlists),  # a slice is a plain tuple
+    )
+    return [wire.whole(answer)]
 
 
 def _refusal(owner: str, request_id: str, problem: _RefusedError) -> list[Event]:
-    return [(_REPORTED, owner, request_id, str(problem), isinstance(problem, _UnknownError), ())]
+    answer = WatchlistsReported(
+        EventKind.WATCHLISTS_REPORTED,
+        owner,
+        request_id,
+        problem=str(problem),
+        is_unknown=isinstance(problem, _UnknownError),
+        watchlists=(),
+    )
+    return [wire.whole(answer)]

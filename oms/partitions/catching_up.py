@@ -11,10 +11,11 @@ from __future__ import annotations
 
 from typing import Final
 
-from replicated_exchange.oms.commands import Command, CommandKind
+from replicated_exchange.oms import wire
+from replicated_exchange.oms.commands import ClockTick, Command, CommandKind, WorkBriefly
 from replicated_exchange.oms.events import Event
+from replicated_exchange.oms.handlers.conversion import PlainHandler
 from replicated_exchange.oms.handlers.market import clock_tick
-from replicated_exchange.oms.operators.declaration import Handler
 from replicated_exchange.oms.partitions.halts import follow_deferred
 from replicated_exchange.oms.partitions.waits import carry_out
 from replicated_exchange.oms.state.exchange_state import ExchangeState
@@ -26,7 +27,7 @@ from replicated_exchange.oms.trading.market_changes import market_is_changing
 from replicated_exchange.oms.trading.phases import SETTLE
 from replicated_exchange.oms.trading.work import queue_job
 
-_TICK: Final = (int(CommandKind.CLOCK_TICK),)
+_TICK: Final = ClockTick(CommandKind.CLOCK_TICK)
 _MAY_END_IT: Final = (
     *(CommandKind.TAKE_MESSAGES, CommandKind.CONTINUE_WORK, CommandKind.WORK_BRIEFLY),
     *(CommandKind.RELEASE_PARTITION, CommandKind.APPROVE_CHANGE),
@@ -34,10 +35,12 @@ _MAY_END_IT: Final = (
 """No member's command is among them, because its session would be charged with the work."""
 
 
-def while_catching_up(state: ExchangeState, handler: Handler, command: Command) -> list[Event]:
+def while_catching_up(state: ExchangeState, handler: PlainHandler, command: Command) -> list[Event]:
     """Call the handler of any command but a tick, and end the wait if nothing is left of it."""
     partitions, kind = state.partitions, command[0]
-    is_tick = kind == CommandKind.CLOCK_TICK or (kind == CommandKind.WORK_BRIEFLY and command[1])
+    is_tick = kind == CommandKind.CLOCK_TICK
+    if kind == CommandKind.WORK_BRIEFLY:
+        is_tick = wire.read(WorkBriefly, command).is_tick
     if 0 < partitions.queues_until_ns <= state.last_time_ns:
         end_line(state)
     events = [] if is_tick else carry_out(state, handler, command)

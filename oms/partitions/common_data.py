@@ -12,14 +12,37 @@ from dataclasses import replace
 from functools import partial
 from typing import Any, Final, NamedTuple, TypeAlias
 
+from replicated_exchange.oms import wire
 from replicated_exchange.oms.accounts.fee_rates import RateRow, Schedule, row_problem
 from replicated_exchange.oms.accounts.fees import Fees
 from replicated_exchange.oms.accounts.ledger import Ledger
 from replicated_exchange.oms.accounts.limits import NO_LIMITS, AccountType, Limits, Scope, Setter
 from replicated_exchange.oms.accounts.margin import ONE_RATE, MarginRules, OwnMargin
-from replicated_exchange.oms.commands import Command, SetClearingRules, StartLedger
+from replicated_exchange.oms.commands import (
+    AddReferenceData,
+    BlockPayouts,
+    ChangeAccounts,
+    FullAddReferenceData,
+    GrantRole,
+    MoveAccount,
+    ProtectQuotes,
+    RemoveSessions,
+    RevokeUser,
+    SetApprovals,
+    SetClearingMember,
+    SetClearingRules,
+    SetFees,
+    SetLimits,
+    SetMarginRules,
+    SetMarkRules,
+    SetPaymentLimit,
+    SetPriceRules,
+    SetSessionAccounts,
+    SetTimeZone,
+    StartLedger,
+)
 from replicated_exchange.oms.commands import CommandKind as Kind
-from replicated_exchange.oms.events import Event, EventKind
+from replicated_exchange.oms.events import AccountMarginSet, Event, EventKind
 from replicated_exchange.oms.events.kyc import KycState
 from replicated_exchange.oms.handlers import accounts, kyc, members
 from replicated_exchange.oms.handlers.session_accounts import put_list
@@ -109,11 +132,11 @@ def _limits_of(state: ExchangeState, scope: int, name: str) -> _AllLimits:
 def _ledger(state: ExchangeState, revalue_ns: int | None) -> Iterator[Event]:
     if state.ledger is None and revalue_ns is not None:
         command = StartLedger(Kind.START_LEDGER, revalue_ns, accounts=())
-        yield from follow(state, command, lambda: accounts.open_ledger(state, command))
+        yield from follow(state, wire.whole(command), lambda: accounts.open_ledger(state, command))
 
 
-def _follow_if(state: ExchangeState, differs: bool, *command: object) -> list[Event]:
-    return follow(state, command) if differs else []
+def _follow_if(state: ExchangeState, differs: bool, command: wire.Record) -> list[Event]:
+    return follow(state, wire.whole(command)) if differs else []
 
 
 def _follow_limits(
@@ -122,8 +145,8 @@ def _follow_limits(
     for setter, ours, limits in zip(
         Setter, _limits_of(state, scope, name), all_limits, strict=True
     ):
-        command = int(Kind.SET_LIMITS), int(setter), int(scope), name, tuple(limits)
-        yield from _follow_if(state, ours != limits, *command)
+        command = SetLimits(Kind.SET_LIMITS, int(setter), int(scope), name, tuple(limits))
+        yield from _follow_if(state, ours != limits, command)
 
 
 def _follow_fees(
@@ -139,7 +162,8 @@ def _follow_fees(
         state.ledger.fees.next_schedule = None if tomorrow == today else tomorrow
         return events + changes_of(before, tomorrow, named, is_in_force=False)
 
-    return follow(state, (int(Kind.SET_FEES), (), (), (), True), change)
+    command = SetFees(Kind.SET_FEES, cleared=(), rates=(), tiers=(), at_once=True)
+    return follow(state, wire.whole(command), change)
 
 
 # --- rules ----------------------------------------------------------------------------------------
@@ -169,19 +193,20 @@ def _take_rules(
 ) -> Iterator[Event]:
     yield from _ledger(state, rules.revalue_ns)
     ours = read_rules(state)
-    for field, kind, *values in (
-        ("approvals", Kind.SET_APPROVALS, rules.approvals),
-        ("time_zone", Kind.SET_TIME_ZONE, rules.time_zone or ours.time_zone),
-        ("payment_limit", Kind.SET_PAYMENT_LIMIT, rules.payment_limit),
-        ("mark_value", Kind.SET_MARK_RULES, rules.mark_value),
-        ("price_rules", Kind.SET_PRICE_RULES, *rules.price_rules),
-        ("margin_rules", Kind.SET_MARGIN_RULES, *rules.margin_rules),
-    ):
-        differs = getattr(ours, str(field)) != getattr(rules, str(field))
-        yield from _follow_if(state, differs, kind, *values)
-    command = _clearing_change(ours, rules)
-    if command != SetClearingRules(command[0]):
-        yield from follow(state, command, is_checked=False)
+    zone = rules.time_zone or ours.time_zone
+    changes: dict[str, wire.Record] = {
+        "approvals": SetApprovals(Kind.SET_APPROVALS, rules.approvals),
+        "time_zone": SetTimeZone(Kind.SET_TIME_ZONE, zone),
+        "payment_limit": SetPaymentLimit(Kind.SET_PAYMENT_LIMIT, rules.payment_limit),
+        "mark_value": SetMarkRules(Kind.SET_MARK_RULES, rules.mark_value),
+        "price_rules": SetPriceRules(Kind.SET_PRICE_RULES, *rules.price_rules),
+        "margin_rules": SetMarginRules(Kind.SET_MARGIN_RULES, *rules.margin_rules),
+    }
+    for field, change in changes.items():
+        yield from _follow_if(state, getattr(ours, field) != getattr(rules, field), change)
+    clearing = _clearing_change(ours, rules)
+    if clearing != SetClearingRules(Kind.SET_CLEARING_RULES):
+        yield from follow(state, wire.whole(clearing), is_checked=False)
     if ours.fee_rates != rules.fee_rates and state.ledger is not None:
         if problem := next(filter(None, map(row_problem, sum(rules.fee_rates, ()))), ""):
             raise ValueError(problem)
@@ -192,7 +217,7 @@ def _take_rules(
         yield from _follow_fees(state, today, tomorrow)
 
 
-def _clearing_change(ours: CommonRules, rules: CommonRules) -> Command:
+def _clearing_change(ours: CommonRules, rules: CommonRules) -> SetClearingRules:
     has_rate = rules.penalty_rate not in (None, ours.penalty_rate)
     command = SetClearingRules(
         int(Kind.SET_CLEARING_RULES),
@@ -202,7 +227,12 @@ def _clearing_change(ours: CommonRules, rules: CommonRules) -> Command:
         None if ours.weekend == rules.weekend else rules.weekend,
         (("", rules.penalty_rate or 0),) if has_rate else (),
     )
-    return command if ours.switches == rules.switches else (*command[:-3], *rules.switches)
+    if ours.switches == rules.switches:
+        return command
+    settled_cash, automatic, restrict_fails = rules.switches
+    return command._replace(
+        settled_cash=settled_cash, automatic=automatic, restrict_fails=restrict_fails
+    )
 
 
 # --- firms and accounts ---------------------------------------------------------------------------
@@ -261,27 +291,27 @@ def _take_account(
         state.lost_history.unlisted.pop(session, None)
     yield from _ledger(state, common.revalue_ns)
     if is_new:
-        command = (
-            int(Kind.ADD_REFERENCE_DATA),
-            (),
-            (account,),
-            (),
-            ((name, common.account_type, 0),),
+        added = FullAddReferenceData(
+            Kind.ADD_REFERENCE_DATA,
+            instruments=(),
+            accounts=(account,),
+            sessions=(),
+            funds=((name, common.account_type, 0),),
         )
-        yield from follow(state, command, is_checked=False)
+        yield from follow(state, wire.whole(added), is_checked=False)
         accounts.find("account", name, state.accounts)
     ours = read_account(state, source, name)
     if ours.account.firm != account.firm:
-        move = int(Kind.MOVE_ACCOUNT), name, account.firm, True
+        move = wire.whole(MoveAccount(Kind.MOVE_ACCOUNT, name, account.firm, is_new_firm=True))
         yield from follow(state, move, lambda: members.carry_out_move(state, name, account.firm))
-    limits = ((name, *account[2:]),)
-    yield from _follow_if(state, ours.account[2:] != account[2:], Kind.CHANGE_ACCOUNTS, limits)
+    limits = ChangeAccounts(Kind.CHANGE_ACCOUNTS, ((name, *account[2:]),))
+    yield from _follow_if(state, ours.account[2:] != account[2:], limits)
     if ours.kyc != common.kyc:
         record = state.kyc.of(name).with_state(common.kyc[0], state.last_time_ns)
         yield from kyc.put_record(state, name, record._replace(shown=common.kyc[1]))
         yield from continue_cancels(state)
-    member = Kind.SET_CLEARING_MEMBER, name, *common.clearing
-    yield from _follow_if(state, ours.clearing != common.clearing, *member)
+    member = SetClearingMember(Kind.SET_CLEARING_MEMBER, name, *common.clearing)
+    yield from _follow_if(state, ours.clearing != common.clearing, member)
     if state.ledger is not None:
         yield from _take_sub_account(state, state.ledger, ours, common)
     yield from _take_sessions(state, ours, common)
@@ -303,12 +333,14 @@ def _take_sub_account(
     if ours.own_margin != common.own_margin and not common.own_margin.problems():
         ledger.set_own_margin(sub_account, common.own_margin)
         sub_account.review()
-        yield int(EventKind.ACCOUNT_MARGIN_SET), "", name, *common.own_margin
+        yield wire.whole(
+            AccountMarginSet(EventKind.ACCOUNT_MARGIN_SET, "", name, *common.own_margin)
+        )
     yield from _follow_limits(state, Scope.ACCOUNT, name, common.limits)
-    block = Kind.BLOCK_PAYOUTS, name, common.block is not None, common.block or ""
-    yield from _follow_if(state, ours.block != common.block, *block)
-    quotes = Kind.PROTECT_QUOTES, name, "", common.quote_rules
-    yield from _follow_if(state, ours.quote_rules != common.quote_rules, *quotes)
+    block = BlockPayouts(Kind.BLOCK_PAYOUTS, name, common.block is not None, common.block or "")
+    yield from _follow_if(state, ours.block != common.block, block)
+    quotes = ProtectQuotes(Kind.PROTECT_QUOTES, name, symbol="", rules=common.quote_rules)
+    yield from _follow_if(state, ours.quote_rules != common.quote_rules, quotes)
     if ours.fee_tiers != common.fee_tiers:
         today, tomorrow = (
             schedule.changed((), (), [(name, tier)])
@@ -326,11 +358,12 @@ def _take_sessions(
     misplaced = {each for each, _ in changed if each in state.sessions and each not in known}
     changed = [(each, removed) for each, removed in changed if each not in misplaced]
     stopped = tuple(each for each in sorted(misplaced) if not state.sessions[each].is_removed)
-    yield from _follow_if(state, bool(stopped), Kind.REMOVE_SESSIONS, stopped)
+    yield from _follow_if(state, bool(stopped), RemoveSessions(Kind.REMOVE_SESSIONS, stopped))
     if added := tuple((each, name) for each, removed in changed if not (removed and each in known)):
-        yield from follow(state, (int(Kind.ADD_REFERENCE_DATA), (), (), added), is_checked=False)
+        new = AddReferenceData(Kind.ADD_REFERENCE_DATA, instruments=(), accounts=(), sessions=added)
+        yield from follow(state, wire.whole(new), is_checked=False)
     removed = tuple(each for each, removed in changed if removed)
-    yield from _follow_if(state, bool(removed), Kind.REMOVE_SESSIONS, removed)
+    yield from _follow_if(state, bool(removed), RemoveSessions(Kind.REMOVE_SESSIONS, removed))
 
 
 def _take_account_lists(state: ExchangeState, common: CommonAccount) -> Iterator[Event]:
@@ -339,7 +372,7 @@ def _take_account_lists(state: ExchangeState, common: CommonAccount) -> Iterator
     for name in state.sessions_of.get(common.account.account, ()):
         session, accounts = state.sessions[name], lists.get(name, ())
         if accounts != tuple(session.account_list) and not session.is_removed:
-            command = int(Kind.SET_SESSION_ACCOUNTS), name, accounts
+            command = wire.whole(SetSessionAccounts(Kind.SET_SESSION_ACCOUNTS, name, accounts))
             yield from follow(state, command, partial(put_list, state, session, accounts))
             yield from continue_cancels(state)
 
@@ -380,7 +413,7 @@ def _take_user(state: ExchangeState, source: int, name: str, user: CommonUser) -
 
     if before is None or before.role == user.role:
         return put()
-    return follow(state, (int(Kind.REVOKE_USER), name), put)
+    return follow(state, wire.whole(RevokeUser(Kind.REVOKE_USER, name)), put)
 
 
 _Role: TypeAlias = tuple[str, tuple[str, ...]]
@@ -394,7 +427,7 @@ def read_role(state: ExchangeState, target: int, name: str) -> _Role:
 def _take_role(state: ExchangeState, source: int, name: str, role: _Role) -> list[Event]:
     if read_role(state, source, name) == role:
         return []
-    events = follow(state, (int(Kind.GRANT_ROLE), name, *role), is_checked=False)
+    events = follow(state, wire.whole(GrantRole(Kind.GRANT_ROLE, name, *role)), is_checked=False)
     state.grant(name, *role)
     return events
 

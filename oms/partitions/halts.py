@@ -11,9 +11,19 @@ from collections.abc import Iterator
 from contextlib import suppress
 from typing import Final, TypeAlias, cast
 
+from replicated_exchange.oms import wire
 from replicated_exchange.oms.accounts.limits import Scope, Status
 from replicated_exchange.oms.accounts.statuses import Party
-from replicated_exchange.oms.commands import HOME, Command, CommandKind
+from replicated_exchange.oms.commands import (
+    HOME,
+    CommandKind,
+    EndDay,
+    FullEndDay,
+    PostponePhases,
+    SetStatus,
+    SetStatusAsFirm,
+    Settle,
+)
 from replicated_exchange.oms.events import CancelReason, Event, TradingState
 from replicated_exchange.oms.handlers.accounts import RefusedError
 from replicated_exchange.oms.operators.market import state_change
@@ -101,8 +111,11 @@ def _follow_status(state: ExchangeState, name: str, level: int, *, may_lift: boo
     is_paused = not by_firm and (party.name, "") in frozen
     if (level == now and not is_paused) or (level < now and not (may_lift or is_paused)):
         return []
-    kind = CommandKind.SET_STATUS_AS_FIRM if by_firm else CommandKind.SET_STATUS
-    command = int(kind), *party, level
+    command = wire.whole(
+        SetStatusAsFirm(CommandKind.SET_STATUS_AS_FIRM, *party, level)
+        if by_firm
+        else SetStatus(CommandKind.SET_STATUS, *party, level)
+    )
     return follow(state, command, lambda: put_status(state, party, level, by_firm=by_firm))
 
 
@@ -158,13 +171,21 @@ def _take_action(state: ExchangeState, source: int, name: str, action: _Action) 
     if _must_defer(state):
         state.partitions.deferred[name, source] = action
         return
-    command: Command = int(CommandKind[name]), *action[1:count]
     if ends_day:
         yield from _follow_end_of_day(state, time_ns)
     elif name == "SETTLE" or not _is_of_an_earlier_day(state, time_ns):
         with suppress(RefusedError):  # such as a run that this partition has made by itself
-            yield from follow(state, command)
+            yield from follow(state, wire.whole(_command_of(name, action)))
     actions[name] = action[:count]
+
+
+def _command_of(name: str, action: _Action) -> EndDay | Settle | PostponePhases:
+    if name == END_DAY:
+        return EndDay(CommandKind.END_DAY)
+    _, date, phases, awaits_gateways = action
+    if name == "SETTLE":
+        return Settle(CommandKind.SETTLE, date)
+    return PostponePhases(CommandKind.POSTPONE_PHASES, date, phases, awaits_gateways)
 
 
 def _follow_end_of_day(state: ExchangeState, ended_ns: int) -> Iterator[Event]:
@@ -173,7 +194,9 @@ def _follow_end_of_day(state: ExchangeState, ended_ns: int) -> Iterator[Event]:
     partitions, day = state.partitions, state.trading_day
     if ended_ns < partitions.founded_ns or (day.begun and ended_ns < day.phases[0][0]):
         return
-    yield from follow(state, (int(CommandKind.END_DAY), ended_ns), is_checked=False)
+    yield from follow(
+        state, wire.whole(FullEndDay(CommandKind.END_DAY, ended_ns)), is_checked=False
+    )
     halts = partitions.halts.get(MARKET, {})
     home_ns, level = halts.get(HOME, (0, 0))[0], partitions.level_of(MARKET)
     if home_ns > ended_ns and level < HALT_LEVEL:

@@ -8,7 +8,7 @@ from typing import Final
 
 from replicated_exchange.oms import wire
 from replicated_exchange.oms.accounts.corporate_action_entitlements import ActionKind, ActionTerms
-from replicated_exchange.oms.events import ChangeEnding, Event, EventKind
+from replicated_exchange.oms.events import ChangeEnded, ChangeEnding, Event, EventKind
 from replicated_exchange.oms.operators.indices import counts_shares_of
 from replicated_exchange.oms.partitions.topics import Messages
 from replicated_exchange.oms.state.exchange_state import ExchangeState
@@ -128,8 +128,9 @@ def _drop_proposals(state: ExchangeState, terms: ActionTerms) -> list[Event]:
     for number, proposal in state.proposals.pending(state.last_time_ns) if symbol else ():
         if counts_shares_of(wire.read_command(proposal.command), symbol):
             del state.proposals.waiting[number]
-            ending = proposal.operator, int(ChangeEnding.OVERTAKEN)
-            events.append((int(EventKind.CHANGE_ENDED), "", number, *ending))
+            ending = int(ChangeEnding.OVERTAKEN)
+            ended = ChangeEnded(EventKind.CHANGE_ENDED, "", number, proposal.operator, ending)
+            events.append(wire.whole(ended))
     return events
 
 

@@ -8,7 +8,12 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from replicated_exchange.oms.commands import HOME, PARTITIONS_MAX, Command
+from replicated_exchange.oms.commands import (
+    HOME,
+    PARTITIONS_MAX,
+    SetPartitions,
+    TakeMessages,
+)
 from replicated_exchange.oms.events import OF_THE_RELAY, Event, TradingState
 from replicated_exchange.oms.handlers.accounts import RefusedError
 from replicated_exchange.oms.operators.reach import LEVELS, note_present_halts
@@ -83,9 +88,9 @@ _ORIGIN_S: Final = 1_735_689_600
 """The start of 2025, from which `restored_s` counts."""
 
 
-def set_partitions(state: ExchangeState, command: Command) -> list[Event]:
+def set_partitions(state: ExchangeState, command: SetPartitions) -> list[Event]:
     """O(accounts + users + instruments) for each further partition."""
-    _, number, count, is_new = command
+    number, count = command.number, command.count
     partitions, now_ns = state.partitions, state.last_time_ns
     is_valid = 0 <= number < count <= PARTITIONS_MAX
     if not is_valid or (partitions.peers and number != partitions.number):
@@ -98,9 +103,12 @@ def set_partitions(state: ExchangeState, command: Command) -> list[Event]:
     if is_first:
         partitions.number, partitions.founded_ns, partitions.since_ns = number, now_ns, now_ns
         # A new log may replace a lost one, and a backup may be older than the partitions.
-        if is_new or now_ns // 10**9 - _ORIGIN_S - state.restores.restored_s < _JUST_RESTORED_S:
+        if (
+            command.is_new
+            or now_ns // 10**9 - _ORIGIN_S - state.restores.restored_s < _JUST_RESTORED_S
+        ):
             state.start_comparing()
-        _note_first_halts(state, is_new)
+        _note_first_halts(state, command.is_new)
     note_peers(state, halts=bool(state.lost_history.halted))
     greet(state, added)
     for name in partitions.halts:
@@ -177,12 +185,12 @@ def _is_founding(state: ExchangeState) -> bool:
     return any(each.command and not each.operator for each in state.tasks.open.values())
 
 
-def take_messages(state: ExchangeState, command: Command) -> list[Event]:
+def take_messages(state: ExchangeState, command: TakeMessages) -> list[Event]:
     """Take as many messages as the entry has room for. The relay brings the rest again."""
-    _, session, source, since_ns, known_since_ns, after, is_last, messages = command
+    source, since_ns, messages = command.source, command.since_ns, command.messages
     partitions = state.partitions
     peer = partitions.peers.get(source)
-    if session != OF_THE_RELAY or peer is None or since_ns < peer.since_ns:
+    if command.session != OF_THE_RELAY or peer is None or since_ns < peer.since_ns:
         return []
     events: list[Event] = []
     if since_ns > peer.since_ns:
@@ -193,7 +201,7 @@ def take_messages(state: ExchangeState, command: Command) -> list[Event]:
             partitions.post(Topic.EARLIER_HISTORY, to=[source])
         events += _follow_history(state, partitions, peer, since_ns)
     # A page behind the cursor was read for the part of this log that a restore has lost.
-    if after > peer.taken or _is_founding(state):
+    if command.after > peer.taken or _is_founding(state):
         return events
     starts_with_halt = bool(messages) and messages[0][1] == Topic.HALT_FOR_LOSS
     if starts_with_halt and not peer.taken and state.rules.partitions_record_losses:
@@ -208,9 +216,9 @@ def take_messages(state: ExchangeState, command: Command) -> list[Event]:
     if messages and tuple(messages[-1]) == _read_since(partitions.returned_ns):
         partitions.unread.pop(source, None)
         partitions.unechoed.pop(source, None)
-    if is_last and source == HOME:
+    if command.is_last and source == HOME:
         events += cancel_for_lost_sessions(state)
-    if is_last and known_since_ns == partitions.since_ns:
+    if command.is_last and command.known_since_ns == partitions.since_ns:
         events += note_compared(state, source)
     return events
 

@@ -8,10 +8,11 @@ from typing import TYPE_CHECKING, Annotated, Final, TypeAlias
 
 import msgspec
 
+from replicated_exchange.oms import wire
 from replicated_exchange.oms.accounts.limits import Scope
 from replicated_exchange.oms.accounts.partition_limit_shares import HIGHEST_WEIGHT
 from replicated_exchange.oms.commands import HOME
-from replicated_exchange.oms.events import Event, EventKind
+from replicated_exchange.oms.events import Event, EventKind, TurnoverStated
 from replicated_exchange.oms.partitions.topics import Messages, Number
 from replicated_exchange.oms.state.exchange_state import ExchangeState
 from replicated_exchange.oms.state.partition_summaries import (
@@ -193,7 +194,8 @@ def _take_turnover(
     before = first if turnover.booking >= first else 0
     for total, booking in ((turnover.at_payment, before), (turnover.at_payout, 0)):
         if total > reported:
-            yield int(EventKind.TURNOVER_STATED), "", name, source, total - reported, booking
+            kind = EventKind.TURNOVER_STATED
+            yield wire.whole(TurnoverStated(kind, "", name, source, total - reported, booking))
             reported = total
     if before:
         first = last if turnover.booking < last else 0

@@ -6,18 +6,20 @@ handler has then used the order's names. The second attempt may use these again,
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from operator import attrgetter
 from typing import Any, Final, cast
 
+from replicated_exchange.oms import wire
 from replicated_exchange.oms.commands import (
     CHANNEL_BITS,
     HIGHEST_CHANNEL,
     Command,
     CommandKind,
+    FullEnterNumberedOrder,
     as_tuples,
 )
 from replicated_exchange.oms.events import Event
+from replicated_exchange.oms.handlers.conversion import PlainHandler
 from replicated_exchange.oms.state.exchange_state import ExchangeState
 from replicated_exchange.oms.state.names import NAMES_NO_ORDER, Names, number_name
 from replicated_exchange.oms.state.order_state import Order
@@ -60,13 +62,13 @@ class _UsedNames:
         return True
 
 
-def carry_out(
-    state: ExchangeState, handler: Callable[[ExchangeState, Command], list[Event]], command: Command
-) -> list[Event]:
+def carry_out(state: ExchangeState, handler: PlainHandler, command: Command) -> list[Event]:
     """Call the handler of a command in a partition. If its order has to wait, put it at the head of
     its session's queue."""
     allocates = command[0] == CommandKind.ALLOCATE_SHARES and state.is_divided
-    session = state.sessions.get(command[1]) if command[0] in MAY_WAIT or allocates else None
+    if not (command[0] in MAY_WAIT or allocates):
+        return handler(state, command)
+    session = state.sessions.get(wire.session_of(command))
     if session is None or session.guard is None:
         return handler(state, command)
     account = account_of_command(state, session, command)
@@ -92,7 +94,9 @@ def carry_out(
 
 def _wait(state: ExchangeState, session: Session, command: Command, lack: CashLacking) -> None:
     if command[0] == CommandKind.ENTER_NUMBERED_ORDER:
-        session.names.bind(number_name(command[2] & HIGHEST_CHANNEL, command[3]), NAMES_NO_ORDER)
+        entry = wire.read(FullEnterNumberedOrder, command)
+        name = number_name(entry.channel & HIGHEST_CHANNEL, entry.number)
+        session.names.bind(name, NAMES_NO_ORDER)
     account, now_ns = lack.account, state.last_time_ns
     state.partitions.retries[session.name] = None
     state.partitions.want(Purpose.ORDER, account, lack.amount, now_ns)
@@ -105,6 +109,6 @@ def _offer_names_again(state: ExchangeState, session: Session, command: Command)
         return  # it uses its number only with its answer
     session.names = cast(Names, _UsedNames(session.names))
     if command[0] == CommandKind.ENTER_NUMBERED_ORDER:
-        _, _, channel, number, *_ = command
-        if channel >> CHANNEL_BITS == state.days_before:
-            session.last_numbers[channel & HIGHEST_CHANNEL] = number - 1
+        entry = wire.read(FullEnterNumberedOrder, command)
+        if entry.channel >> CHANNEL_BITS == state.days_before:
+            session.last_numbers[entry.channel & HIGHEST_CHANNEL] = entry.number - 1

@@ -8,6 +8,7 @@ from functools import partial
 from itertools import chain, islice
 from typing import TYPE_CHECKING, Final, TypeVar, cast
 
+from replicated_exchange.oms import wire
 from replicated_exchange.oms.accounts.ledger import AccountState, Ledger, Position
 from replicated_exchange.oms.accounts.limit_sums import DAY_LOSS, DaySums
 from replicated_exchange.oms.accounts.limits import (
@@ -22,7 +23,7 @@ from replicated_exchange.oms.accounts.limits import (
 )
 from replicated_exchange.oms.accounts.statuses import Party
 from replicated_exchange.oms.audience import Audience, Confidential
-from replicated_exchange.oms.commands import CommandKind
+from replicated_exchange.oms.commands import CommandKind, FullAdjustPositions
 from replicated_exchange.oms.events.kyc import KycState
 from replicated_exchange.oms.price import BASIS_POINTS
 from replicated_exchange.oms.queries.margin import payout_facts, rate_facts
@@ -157,7 +158,7 @@ def deliveries_page(state: ExchangeState, first: int) -> answers.Deliveries:
     waiting = (each.command for _, each in state.proposals.pending(state.last_time_ns))
     for command in chain(waiting, (task.command for task in state.tasks.open.values())):
         if command and command[0] == CommandKind.ADJUST_POSITIONS:
-            rows += command[1]
+            rows += wire.read(FullAdjustPositions, command).positions
     return {"total": len(rows), "deliveries": rows[first : first + DELIVERIES_PER_PAGE]}
 
 

@@ -6,6 +6,7 @@ from collections.abc import Iterable, Sequence
 from itertools import chain
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
+from replicated_exchange.oms import wire
 from replicated_exchange.oms.commands import AddTeams, CommandKind
 from replicated_exchange.oms.events.users import TO_WEB_GATEWAYS
 from replicated_exchange.oms.price import BASIS_POINTS
@@ -104,7 +105,7 @@ def competition_facts(state: ExchangeState) -> answers.Competition:
     numbers = []
     for number, command in chain(waiting, ((0, t.command) for t in state.tasks.open.values())):
         if command and command[0] == CommandKind.ADD_TEAMS:
-            asked = AddTeams(*command)
+            asked = wire.read(AddTeams, command)
             rows = zip(asked.teams, asked.key_ids, strict=False)
             proposed += [(name, account, user, [key]) for (name, account, _, user), key in rows]
             numbers += [number] * bool(number)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from bisect import bisect_left, bisect_right
 from collections.abc import Callable
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from replicated_exchange.oms.accounts.limit_sums import DaySums
 from replicated_exchange.oms.accounts.limits import (
@@ -22,6 +22,9 @@ from replicated_exchange.oms.queries.accounts import account_row
 from replicated_exchange.oms.state.customers_idle import if_awake
 from replicated_exchange.oms.state.exchange_state import ExchangeState
 from replicated_exchange.oms.trading.margin_calls import call_facts, has_only_copies
+
+if TYPE_CHECKING:
+    from replicated_exchange.oms import answers
 
 ACCOUNTS_PER_PAGE: Final = 100
 ACCOUNTS_ADDED_UP = 1_000
@@ -41,7 +44,7 @@ def firm_facts(
     return _VIEWS[view](state, firm, *values) if firm else None
 
 
-def _firm(state: ExchangeState, firm: str) -> dict[str, Any]:
+def _firm(state: ExchangeState, firm: str) -> answers.Firm:
     sums = None if state.ledger is None else state.ledger.firms.get(firm)
     return {
         "net_value": 0 if sums is None else clamped(sums.bought_value - sums.sold_value),
@@ -53,7 +56,7 @@ def _firm(state: ExchangeState, firm: str) -> dict[str, Any]:
     }
 
 
-def _totals(state: ExchangeState, firm: str, after: str) -> dict[str, Any]:
+def _totals(state: ExchangeState, firm: str, after: str) -> answers.FirmTotals:
     """The sums over some accounts whose names follow `after`. `next` is "" after the last one."""
     names, ledger = state.accounts_of.get(firm, []), state.ledger
     first = bisect_right(names, after)
@@ -75,7 +78,7 @@ def _totals(state: ExchangeState, firm: str, after: str) -> dict[str, Any]:
 
 def _accounts(
     state: ExchangeState, firm: str, start: str, after: str, limit: int, only_called: int = 0
-) -> dict[str, Any]:
+) -> answers.FirmAccounts:
     """The accounts whose names have this `start` and follow `after`, by name. `only_called`
     selects those with a call."""
     names = _called(state, firm) if only_called else state.accounts_of.get(firm, [])
@@ -100,7 +103,7 @@ def _called(state: ExchangeState, firm: str) -> list[str]:
     return sorted(each.name for each in accounts if each.is_called and each.firm.name == firm)
 
 
-def _account(state: ExchangeState, name: str) -> dict[str, Any]:
+def _account(state: ExchangeState, name: str) -> answers.FirmAccount:
     sessions = [state.sessions[each] for each in state.sessions_trading_for(name)]
     sessions = [each for each in sessions if not each.is_removed]
     statuses = _statuses(state, Scope.ACCOUNT, name)

@@ -25,14 +25,16 @@ _CALLS_NAMED: Final = 5
 
 
 def payout_facts(state: ExchangeState, account: AccountState) -> answers.Payout:
-    _, power, _, free, _, *optional = credit_facts(state, account)
-    is_held = state.clearing.switches.settled_cash
-    settled: answers.Payout = (
-        {"settled_cash": clamped(account.cash - optional[0])} if is_held else {}
-    )
-    for waiting in filter(None, optional[3:4]):
-        settled["withheld"] = dict(zip(WITHHELD_KEYS, waiting, strict=True))
-    return {"buying_power": power, "withdrawable": free, **settled}
+    credit = credit_facts(state, account)
+    facts: answers.Payout = {
+        "buying_power": credit.buying_power,
+        "withdrawable": credit.withdrawable,
+    }
+    if state.clearing.switches.settled_cash:
+        facts["settled_cash"] = clamped(account.cash - credit.unsettled)
+    if credit.withheld:
+        facts["withheld"] = dict(zip(WITHHELD_KEYS, credit.withheld, strict=True))
+    return facts
 
 
 def rate_facts(ledger: Ledger, account: AccountState) -> answers.Rates:

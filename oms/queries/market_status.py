@@ -5,6 +5,7 @@ from __future__ import annotations
 from functools import partial
 from typing import TYPE_CHECKING
 
+from replicated_exchange.oms import wire
 from replicated_exchange.oms.events import AuctionIndicated, Event, TradingState
 from replicated_exchange.oms.state.exchange_state import ExchangeState
 from replicated_exchange.oms.state.read_steps import Steps, Stepwise, mapped
@@ -79,7 +80,7 @@ def _instrument(state: ExchangeState, listing: Listing) -> answers.InstrumentSta
     state and the schedule does not override it."""
     auction: answers.Auction | None = None
     if listing.trading_state in AUCTIONS and (event := _indication(state, listing)):
-        indicated = AuctionIndicated(*event)
+        indicated = wire.read(AuctionIndicated, event)
         auction = {
             "price": indicated.price,
             "paired_qty": indicated.paired_qty,

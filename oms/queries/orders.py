@@ -10,6 +10,7 @@ from collections.abc import Container, Iterable, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
+from replicated_exchange.oms import wire
 from replicated_exchange.oms.accounts.limits import Status
 from replicated_exchange.oms.events import OrderListed
 from replicated_exchange.oms.handlers.accounts import no_such
@@ -27,7 +28,6 @@ if TYPE_CHECKING:
 ORDERS_PER_PAGE: Final = 2_000
 NAMED_ORDERS_MAX: Final = 100
 SESSIONS_OF_ACCOUNT_MAX: Final = 1_000
-_ACCOUNT: Final = OrderListed._fields.index("account")
 _VISITS_PER_STEP: Final = 2_048
 _ORDERS_PER_STEP: Final = 50
 
@@ -97,7 +97,7 @@ def known_orders(
         ),
         sessions,
     )
-    own = (each for each in found if each and account in ("", each[_ACCOUNT]))
+    own = (each for each in found if each and account in ("", wire.read(OrderListed, each).account))
     return [*own][:NAMED_ORDERS_MAX]
 
 

@@ -5,7 +5,14 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Any, Final, NamedTuple
 
-from replicated_exchange.oms.commands import Command, CommandKind, as_tuples
+from replicated_exchange.oms import wire
+from replicated_exchange.oms.commands import (
+    Command,
+    CommandKind,
+    ConvertShares,
+    SplitShares,
+    as_tuples,
+)
 
 PROPOSALS_MAX: Final = 1_000
 LIFETIME_NS: Final = 86_400 * 1_000_000_000
@@ -40,7 +47,11 @@ class Proposal(NamedTuple):
     @property
     def kept_closed(self) -> tuple[str, ...]:
         """`symbols`, also of a proposal of rules 4."""
-        return self.symbols or (self.command[1:2] if self.command[0] in _ACTIONS_OF_RULES_4 else ())
+        if self.symbols or self.command[0] not in _ACTIONS_OF_RULES_4:
+            return self.symbols
+        action = wire.read_command(self.command)
+        assert isinstance(action, SplitShares | ConvertShares), action
+        return (action.symbol,)
 
 
 class Proposals:

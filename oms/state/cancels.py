@@ -16,6 +16,7 @@ from typing import Any, Final, NamedTuple
 from replicated_exchange.matching.types import BUY, LASTING, SALES, SELL
 from replicated_exchange.oms.commands import ALL_GROUPS, as_tuples
 from replicated_exchange.oms.events import CancelReason, Event
+from replicated_exchange.oms.named_tuples import values_before
 from replicated_exchange.oms.state.ex_dividend import ExDividend
 from replicated_exchange.oms.state.ex_split import ExSplit
 from replicated_exchange.oms.state.order_state import Order, mandate_name
@@ -95,8 +96,8 @@ class Cancel(NamedTuple):
         """The fields; those since rules 5, 6 or 8 only if one of them is in use."""
         if self.account or self.adjustment:
             return self[: None if self.account else -1]
-        of_rules_4 = self._fields.index("has_lane")
-        return self[:-2] if any(self[of_rules_4:]) else self[:of_rules_4]
+        of_rules_4 = values_before(self, "has_lane")
+        return values_before(self, "adjustment") if any(self[len(of_rules_4) :]) else of_rules_4
 
     @property
     def is_early(self) -> bool:

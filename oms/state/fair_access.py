@@ -14,6 +14,8 @@ from typing import Any, Final, NamedTuple
 
 from sortedcontainers import SortedList
 
+from replicated_exchange.oms.named_tuples import values_before
+
 MILLISECOND_NS: Final = 1_000_000
 LONGEST_WAIT_MS: Final = 1_000
 ORDERS_PER_FIRM = 1_000
@@ -69,9 +71,6 @@ class Ticket(NamedTuple):
         return -self.limit if self.is_buy else self.limit
 
 
-_FIELDS_OF_RULES_5: Final = Ticket._fields.index("limit")
-
-
 @dataclass(slots=True, eq=False)
 class Access:
     """An instrument that has a rule, or still has orders that wait under an earlier one."""
@@ -124,7 +123,7 @@ class FairAccess:
         for symbol, access in self.instruments.items():
             yield tuple(access.rule)
             for number, ticket in access.tickets.items():
-                yield symbol, number, *(ticket if ticket.limit else ticket[:_FIELDS_OF_RULES_5])
+                yield symbol, number, *(ticket if ticket.limit else values_before(ticket, "limit"))
 
     def rule_of(self, symbol: str) -> AccessRule:
         access = self.instruments.get(symbol)

@@ -9,7 +9,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Any, Final, NamedTuple
 
-from replicated_exchange.oms.commands import Command, CommandKind
+from replicated_exchange.oms import wire
+from replicated_exchange.oms.commands import Command, CommandKind, SetKycStates
 from replicated_exchange.oms.events.kyc import KycState
 
 KYC_FINDINGS_MAX: Final = 1_000
@@ -30,7 +31,8 @@ class KycFinding(NamedTuple):
     @property
     def action(self) -> tuple[str, str, Command]:
         """The operator, the reason and the command of its row in the audit list."""
-        command = int(CommandKind.SET_KYC_STATES), ((self.account, self.kyc_state),)
+        rows = ((self.account, self.kyc_state),)
+        command = wire.whole(SetKycStates(CommandKind.SET_KYC_STATES, rows))
         return PROVIDER, f"delivery {self.delivery_id}", command
 
     @property

@@ -13,7 +13,8 @@ from hashlib import sha256
 from typing import Any, Final, NamedTuple
 
 from replicated_exchange.matching.types import OrderType
-from replicated_exchange.oms.commands import Command, CommandKind, as_tuples
+from replicated_exchange.oms import wire
+from replicated_exchange.oms.commands import Command, CommandKind, Leg, RejectCommand, as_tuples
 from replicated_exchange.oms.credentials import command_without_secrets
 from replicated_exchange.oms.submissions import FIELDS
 
@@ -54,7 +55,9 @@ def printable(name: str) -> str:
 
 def fields_of(command: Command) -> dict[str, Any]:
     """The values of a client's command by name; none for a command of the leader."""
-    return dict(zip(FIELDS.get(command[0], ()), command[1:], strict=False))
+    fields = dict(zip(("kind", *FIELDS.get(command[0], ())), command, strict=False))
+    del fields["kind"]
+    return fields
 
 
 def group_of(command: Command) -> Group:
@@ -68,7 +71,8 @@ def digest_of(command: Command) -> bytes:
     if command[0] == CommandKind.TAKE_MESSAGES:  # each later page has the message again
         fields = {"source": fields["source"]}
     elif "legs" in fields:
-        fields = {"legs": [leg[1:-1] for leg in fields["legs"]]}  # without names and memos
+        legs = (Leg(*leg)._asdict().items() for leg in fields["legs"])
+        fields = {"legs": [[v for name, v in leg if name not in _OF_ONE_ATTEMPT] for leg in legs]}
     elif "refusal" in fields:  # such a request has its own number, not that of an order
         del fields["channel"], fields["number"]
     values = [value or None for name, value in fields.items() if name not in _OF_ONE_ATTEMPT]
@@ -115,11 +119,13 @@ class Quarantine:
     def rejection_of(self, command: Command) -> Command | None:
         """Return the RejectCommand that replaces a command, if that is quarantined."""
         sessions = self._sessions.get(_LATE.get(command[0]) or command[0])
-        if sessions is None or (sessions[0] and command[1] not in sessions):
+        if sessions is None or (sessions[0] and wire.session_of(command) not in sessions):
             return None
         if (digests := self.groups.get(group := group_of(command))) is None:
             return None
         if (is_silent := digests.get(WHOLE_GROUP, digests.get(digest_of(command)))) is None:
             return None
         hidden = as_tuples(command_without_secrets(command))
-        return int(CommandKind.REJECT_COMMAND), group.session, is_silent, hidden
+        return wire.whole(
+            RejectCommand(CommandKind.REJECT_COMMAND, group.session, is_silent, hidden)
+        )

@@ -9,6 +9,7 @@ from collections.abc import Awaitable, Callable, Iterable, Sequence
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from replicated_exchange.oms.commands.kinds import as_tuples
+from replicated_exchange.oms.named_tuples import values_before
 from replicated_exchange.oms.state.price_protection_rules import (
     InstrumentProtection,
     ProtectionRules,
@@ -119,7 +120,7 @@ def replicated_configuration(state: ExchangeState) -> Steps[ReplicatedConfigurat
 def configuration_of_rules_5(state: ExchangeState) -> Steps[tuple[Any, ...] | None]:
     """The same for programs of release 21407493, which fail on a field that they do not know."""
     held = yield from _with(state, tuple(state.accounts.values()), state.session_list)
-    return held and held[: held._fields.index("signup")]
+    return held and values_before(held, "signup")
 
 
 def _with(

@@ -18,6 +18,7 @@ from typing import Any, Final, NamedTuple, TypeAlias
 
 import msgspec
 
+from replicated_exchange.oms import wire
 from replicated_exchange.oms.events import Event, EventKind, OrderExecuted
 
 EVENTS_KEPT = 40_000
@@ -26,10 +27,6 @@ TRADES_CONSULTED: Final = 400
 """So many of the last trades of an instrument decide about its mark after a bust."""
 
 _EXECUTED: Final = int(EventKind.ORDER_EXECUTED)
-_SYMBOL: Final = OrderExecuted._fields.index("symbol")
-_LAST_PRICE: Final = OrderExecuted._fields.index("last_price")
-_ORDER_ID: Final = OrderExecuted._fields.index("order_id")
-_MATCH_NUMBER: Final = OrderExecuted._fields.index("match_number")
 
 Executions: TypeAlias = tuple[tuple[int, Event], ...]
 """(place, OrderExecuted) of each side that has traded."""
@@ -148,20 +145,21 @@ class Trades:
         return [
             (first_event_seq + place_of_event, event)
             for place_of_event, event in _unpacked(made[place])
-            if event[_MATCH_NUMBER] == match_number
+            if wire.read(OrderExecuted, event).match_number == match_number
         ]
 
     def last_of_order(self, order_id: int) -> OrderExecuted:
         """The last remembered execution of an order that has one."""
-        events = self._latest_first(_encode(order_id))
-        return OrderExecuted(*next(each for each in events if each[_ORDER_ID] == order_id))
+        sides = self._latest_first(_encode(order_id))
+        return next(each for each in sides if each.order_id == order_id)
 
-    def _latest_first(self, mentioned: bytes) -> Iterator[Event]:
+    def _latest_first(self, mentioned: bytes) -> Iterator[OrderExecuted]:
         """The executions of the commands that may have these bytes. A search for bytes takes a
         twentieth of the time of decoding."""
         for made in reversed(self._made):
             if isinstance(made[3], tuple) or mentioned in made[3]:
-                yield from (event for _, event in reversed(_unpacked(made)))
+                for _, event in reversed(_unpacked(made)):
+                    yield wire.read(OrderExecuted, event)
 
     def taken_off(self, order_id: int, match_number: int) -> tuple[int, int]:
         """(shares, value) that busts have removed from an order since this trade."""
@@ -179,8 +177,9 @@ class Trades:
         trades: dict[int, tuple[int, str, int]] = {}
         for place, made in enumerate(islice(self._made, first, None), first + 1):
             for _, event in _unpacked(made):
-                if (number := event[_MATCH_NUMBER]) > after:
-                    trades[number] = number, event[_SYMBOL], event[_LAST_PRICE]
+                side = wire.read(OrderExecuted, event)
+                if side.match_number > after:
+                    trades[side.match_number] = side.match_number, side.symbol, side.last_price
             if trades and len(trades) >= most and place < len(self._made):
                 # Not made[2]: it may be the number of an auction, which a snapshot does not keep.
                 return [each for each in trades.values() if each[0] not in self.busted], max(trades)
@@ -191,9 +190,9 @@ class Trades:
         standing = (
             each
             for each in self._latest_first(_encode(symbol))
-            if each[_SYMBOL] == symbol and each[_MATCH_NUMBER] not in self.busted
+            if each.symbol == symbol and each.match_number not in self.busted
         )
-        sides = [OrderExecuted(*each) for each in islice(standing, 2 * TRADES_CONSULTED)][::-1]
+        sides = list(islice(standing, 2 * TRADES_CONSULTED))[::-1]
         return list(zip(sides[::2], sides[1::2], strict=True))
 
     def rows(self) -> Iterator[tuple[int, int, Executions]]:
@@ -215,6 +214,6 @@ class Trades:
         assert all(0 <= place < length for place, _ in events), f"{length} events, one beyond"
         last_match_number = self._made[-1][2] if self._made else 0
         if events:
-            last_match_number = events[-1][1][_MATCH_NUMBER]
+            last_match_number = wire.read(OrderExecuted, events[-1][1]).match_number
         self._made.append((first_event_seq, length, last_match_number, _packed(events)))
         self._count += length

@@ -5,8 +5,10 @@ from __future__ import annotations
 from collections import Counter, OrderedDict
 from collections.abc import Container, Iterable, Iterator, Sequence
 from dataclasses import astuple, dataclass, field
+from itertools import islice
 from typing import Any, Final
 
+from replicated_exchange.oms import wire
 from replicated_exchange.oms.commands import Command, as_tuples
 from replicated_exchange.oms.events import (
     Event,
@@ -146,7 +148,8 @@ class VenueFills:
 
     def note_order(self, report: Event) -> None:
         """Take the state of an order from an event about it, if it has such fills."""
-        order = OrderFields(0, *report[1 : len(OrderFields._fields)])
+        leading = tuple(islice(report, len(OrderFields._fields)))
+        order = wire.read(OrderFields, leading)._replace(kind=0)
         if order.order_id in self._children_of:
             self.orders[order.order_id] = order
             self.resting.pop(order.order_id, None)
@@ -159,10 +162,10 @@ class VenueFills:
         self.is_unnumbered = False
         for place, event in enumerate(events):
             if event[0] == EventKind.ORDER_EXECUTED_AWAY:
-                if fill := self.by_number.get(OrderExecutedAway(*event).fill_number):
+                if fill := self.by_number.get(wire.read(OrderExecutedAway, event).fill_number):
                     fill.execution_seq = first_event_seq + place
             elif event[0] == EventKind.EXECUTION_BUSTED:
-                busted = ExecutionBusted(*event)
+                busted = wire.read(ExecutionBusted, event)
                 if not busted.execution_seq and (fill := self.by_number.get(busted.fill_number)):
                     events[place] = tuple(busted._replace(execution_seq=fill.execution_seq))
 

@@ -9,9 +9,11 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final
 
+from replicated_exchange.oms import wire
 from replicated_exchange.oms.accounts.ledger import Position
 from replicated_exchange.oms.accounts.limits import clamped
-from replicated_exchange.oms.events import Event, EventKind
+from replicated_exchange.oms.events import AccountDescribed, Event, EventKind
+from replicated_exchange.oms.events.parts import in_parts
 from replicated_exchange.oms.state.exchange_state import ExchangeState
 from replicated_exchange.oms.state.users import web_session
 
@@ -24,16 +26,19 @@ def describe_account(
     """Describe the account of the session `owner`, with these of its positions."""
     account = state.sessions[owner].account.account
     sessions = tuple(each.name for each in state.sessions_with_orders_of(account))
-    head = int(EventKind.ACCOUNT_DESCRIBED), owner, request_id, sessions, state.ledger is not None
     rows = sorted((each.security.symbol, clamped(each.quantity)) for each in positions)
-    size = _POSITIONS_PER_EVENT
-    starts, guard = range(0, max(len(rows), 1), size), state.sessions[owner].guard
-    if guard is None or not request_id:
-        return [(*head, tuple(rows[at : at + size])) for at in starts]
-    cash = clamped(guard.account.cash)
-    return [
-        (*head, tuple(rows[at : at + size]), cash, max(len(rows) - at - size, 0)) for at in starts
-    ]
+    guard = state.sessions[owner].guard
+    is_counted = state.ledger is not None
+    kind = EventKind.ACCOUNT_DESCRIBED
+    events: list[Event] = []
+    for some, remaining in in_parts(rows, _POSITIONS_PER_EVENT):
+        described = AccountDescribed(kind, owner, request_id, sessions, is_counted, some)
+        if guard is None or not request_id:
+            events.append(wire.trimmed(described))
+        else:
+            cash = clamped(guard.account.cash)
+            events.append(wire.whole(described._replace(cash=cash, remaining=remaining)))
+    return events
 
 
 def report_accounts(state: ExchangeState, accounts: Iterable[str]) -> list[Event]:

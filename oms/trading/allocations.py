@@ -8,10 +8,11 @@ from functools import partial
 from typing import TypeAlias
 
 from replicated_exchange.matching.types import BUY
+from replicated_exchange.oms import wire
 from replicated_exchange.oms.accounts.cost import Holding
 from replicated_exchange.oms.accounts.ledger import Position
 from replicated_exchange.oms.commands import ExecutedSide
-from replicated_exchange.oms.events import BookingReason, Event, EventKind
+from replicated_exchange.oms.events import BookingReason, Event, EventKind, SharesAllocated
 from replicated_exchange.oms.state.clearing import Allocation
 from replicated_exchange.oms.state.exchange_state import ExchangeState
 from replicated_exchange.oms.trading.account_descriptions import report_positions
@@ -60,10 +61,21 @@ def _book(
     if not rows:
         return []
     day = _day_of(state, busted) if busted else state.books_before + 1
-    facts = alloc_id, source, allocation.order_ids, symbol, day, sign < 0, rows[1:]
-    totals = sum(row[1] for row in allocation.standing), sum(row[2] for row in allocation.standing)
-    cause = (busted,) if busted else ()
-    events: list[Event] = [(int(EventKind.SHARES_ALLOCATED), "", *facts, *totals, *cause)]
+    allocated = SharesAllocated(
+        EventKind.SHARES_ALLOCATED,
+        "",
+        alloc_id,
+        source,
+        allocation.order_ids,
+        symbol,
+        day,
+        is_reversal=sign < 0,
+        shares=rows[1:],
+        quantity=sum(quantity for _, quantity, _ in allocation.standing),
+        value=sum(value for _, _, value in allocation.standing),
+        match_number=busted,
+    )
+    events = [wire.up_to(allocated, "match_number" if busted else "value")]
     for name, quantity, amount in rows:
         position = _position(state, name, symbol)
         if sign < 0 and allocation.last_match_number and not busted:

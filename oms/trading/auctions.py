@@ -22,7 +22,16 @@ from replicated_exchange.matching.types import (
     WITHOUT_LIMIT,
     TimeInForce,
 )
-from replicated_exchange.oms.events import CancelReason, Event, EventKind, Liquidity, TradingState
+from replicated_exchange.oms import wire
+from replicated_exchange.oms.events import (
+    AuctionExecuted,
+    AuctionIndicated,
+    CancelReason,
+    Event,
+    EventKind,
+    Liquidity,
+    TradingState,
+)
 from replicated_exchange.oms.state.auctions import Auction, AuctionSide
 from replicated_exchange.oms.state.exchange_state import ExchangeState
 from replicated_exchange.oms.state.order_state import Order, SpecialOrder, is_exit
@@ -54,7 +63,6 @@ from replicated_exchange.oms.trading.work import CANCEL_UNITS
 INDICATION_INTERVAL_NS = 1_000_000_000
 """Minimum interval between auction indications."""
 
-_BOOK_EXECUTED: Final = int(EventKind.BOOK_EXECUTED)
 _LIQUIDITY: Final[dict[int, Liquidity]] = {
     TradingState.PRE_OPEN: Liquidity.OPENING_AUCTION,
     TradingState.OPENING_AUCTION: Liquidity.OPENING_AUCTION,
@@ -99,10 +107,20 @@ def read_indication(state: ExchangeState, listing: Listing) -> Reader[Event]:
     """AuctionIndicated: the current indicative result."""
     auction = listing.trading_state
     is_bounded = auction == TradingState.CLOSING_AUCTION
-    price, *quantities = yield from read_result(state, listing, is_bounded)
-    fields = *quantities, price, listing.auction_reference, auction
+    price, paired_qty, imbalance_qty = yield from read_result(state, listing, is_bounded)
+    indicated = AuctionIndicated(
+        EventKind.AUCTION_INDICATED,
+        "",
+        listing.stock_locate,
+        listing.symbol,
+        paired_qty,
+        imbalance_qty,
+        price,
+        listing.auction_reference,
+        auction,
+    )
     yield _REPORT_UNITS
-    return reports.instrument_event(EventKind.AUCTION_INDICATED, listing, *fields)
+    return wire.whole(indicated)
 
 
 @stage_of(StageKind.INDICATE)
@@ -366,8 +384,8 @@ def _trade(turn: StageRun) -> Stages:
             stop_reach.note_trade(state, listing, buyer, seller, quantity, price)
         for order, shown_qty in zip(parties, shown, strict=True):
             if shown_qty:
-                fields = order.order_reference_number, shown_qty, price, match_number
-                turn.events.append((_BOOK_EXECUTED, "", listing.stock_locate, *fields))
+                trade = shown_qty, price, match_number
+                turn.events.append(reports.book_executed(order, listing.stock_locate, *trade))
             if order.leaves_qty == 0:
                 trading.close(order)
         for order in parties:
@@ -429,8 +447,17 @@ def _report_auction(turn: StageRun) -> Stages:
     listing, auction = turn.listing, _auction_of(turn)
     price, quantity = auction.price, auction.paired_qty
     match_number = turn.state.match_numbers.next() if price else 0
-    fields = quantity, price, match_number, listing.trading_state
-    turn.events.append(reports.instrument_event(EventKind.AUCTION_EXECUTED, listing, *fields))
+    executed = AuctionExecuted(
+        EventKind.AUCTION_EXECUTED,
+        "",
+        listing.stock_locate,
+        listing.symbol,
+        quantity,
+        price,
+        match_number,
+        auction=listing.trading_state,
+    )
+    turn.events.append(wire.whole(executed))
     turn.spend(_REPORT_UNITS)
     if price:
         listing.day.record(price, price, quantity, quantity * price, auction.trades)

@@ -9,10 +9,11 @@ from __future__ import annotations
 
 from typing import Final
 
+from replicated_exchange.oms import wire
 from replicated_exchange.oms.accounts.cost import cost_after
 from replicated_exchange.oms.accounts.ledger import AccountState, Position, Security
 from replicated_exchange.oms.accounts.limits import clamped
-from replicated_exchange.oms.events import BookingReason, Event, EventKind
+from replicated_exchange.oms.events import AccountBooked, BookingReason, Event, EventKind
 from replicated_exchange.oms.state.bookings import Reversible
 from replicated_exchange.oms.state.exchange_state import ExchangeState
 from replicated_exchange.oms.state.signups import BLOCK_NOTE
@@ -156,17 +157,29 @@ def report_booking(
     if is_funding and state.bookings.blocks.get(account.name) == BLOCK_NOTE:
         reverses = reference if reason == BookingReason.REVERSAL else 0
         state.paper_accounts.note_funds(account.name, state.bookings.last_number, reverses)
-    balances = clamped(account.cash), 0 if position is None else clamped(position.quantity)
-    moved = clamped(amount), symbol, clamped(quantity), clamped(cost)
-    head = state.bookings.last_number, account.name, int(reason)
-    facts = *head, *moved, *balances, reference, note
+    booked = AccountBooked(
+        EventKind.ACCOUNT_BOOKED,
+        "",
+        state.bookings.last_number,
+        account.name,
+        int(reason),
+        amount=clamped(amount),
+        symbol=symbol,
+        quantity=clamped(quantity),
+        cost=clamped(cost),
+        cash=clamped(account.cash),
+        position=0 if position is None else clamped(position.quantity),
+        reference=reference,
+        note=note,
+    )
     sessions = state.sessions_trading_for(account.name)
     # A stored FIX message would make the first logon of a session start with a gap. A move between
     # partitions does not change what the member has.
     if is_first or reason == BookingReason.PARTITION_MOVE:
         sessions = [name for name in sessions if name == web_session(account.name)]
-    copies = ((int(EventKind.BOOKING_REPORTED), session, *facts) for session in sessions)
-    return [(int(EventKind.ACCOUNT_BOOKED), "", *facts), *copies]
+    copy = EventKind.BOOKING_REPORTED  # it has the same fields
+    copies = (booked._replace(kind=copy, owner=session) for session in sessions)
+    return [wire.whole(booked), *map(wire.whole, copies)]
 
 
 def _count_in_close(

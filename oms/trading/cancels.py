@@ -10,7 +10,17 @@ from collections.abc import Iterable
 from operator import attrgetter
 from typing import Any, Final
 
-from replicated_exchange.oms.events import CancelReason, Event, EventKind, RejectReason
+from replicated_exchange.oms import wire
+from replicated_exchange.oms.events import (
+    CancelReason,
+    Event,
+    EventKind,
+    MassCanceled,
+    OrdersCanceled,
+    RejectReason,
+    SessionClosed,
+)
+from replicated_exchange.oms.events.table import decode
 from replicated_exchange.oms.state import cancels
 from replicated_exchange.oms.state.cancels import Cancel
 from replicated_exchange.oms.state.exchange_state import ExchangeState
@@ -30,8 +40,6 @@ from replicated_exchange.oms.trading.linked_orders import count_with_lists, keep
 from replicated_exchange.oms.trading.special_trading import SpecialTrading
 from replicated_exchange.oms.trading.work import CANCEL_UNITS, finish_instrument, spend
 
-_SESSION_CLOSED: Final = int(EventKind.SESSION_CLOSED)
-_CANCELED: Final = 5
 """Index of `canceled` in MassCanceled and OrdersCanceled. In SessionClosed it is the last field."""
 
 _OWED_SHARE: Final = 4
@@ -114,7 +122,19 @@ def cancel_for_everybody(
     state: ExchangeState, reason: CancelReason, symbol: str, **choice: Any
 ) -> list[Event]:
     """Cancel the orders of an instrument ("": all). OrdersCanceled accompanies the last part."""
-    answer = (int(EventKind.ORDERS_CANCELED), "", "", symbol, 0, 0, 0, "", "")
+    answer = wire.whole(
+        OrdersCanceled(
+            EventKind.ORDERS_CANCELED,
+            owner="",
+            cl_ord_id="",
+            symbol=symbol,
+            side=0,
+            canceled=0,
+            reason=0,
+            found="",
+            limit="",
+        )
+    )
     return start_cancel(state, reason, is_for_all=True, symbol=symbol, answer=answer, **choice)
 
 
@@ -252,6 +272,13 @@ def _reserve(state: ExchangeState, cancel: Cancel, part: Part) -> None:
         state.waiting.reserved.setdefault(symbol, {})[cancel.lane] = None
 
 
+def counted_answer(cancel: Cancel) -> SessionClosed | OrdersCanceled | MassCanceled:
+    """The answer of a mass cancel that has one, with the number of its orders so far."""
+    answer = decode(cancel.answer)
+    assert isinstance(answer, SessionClosed | OrdersCanceled | MassCanceled), answer
+    return answer._replace(canceled=cancel.canceled)
+
+
 def _finished(state: ExchangeState, cancel: Cancel, events: list[Event]) -> list[Event]:
     """Complete the events of the last part. The answer comes first, except SessionClosed, which
     follows the session's last cancel."""
@@ -263,10 +290,9 @@ def _finished(state: ExchangeState, cancel: Cancel, events: list[Event]) -> list
         cancel = cancel._replace(canceled=cancel.canceled + early.pop(key, 0))
         if not answer and cancel.canceled:
             early[key] = cancel.canceled
-    if answer[:1] == (_SESSION_CLOSED,):
-        events.append((*answer[:-1], cancel.canceled))
-    elif answer:
-        events.insert(0, (*answer[:_CANCELED], cancel.canceled, *answer[_CANCELED + 1 :]))
+    if answer:
+        counted = wire.whole(counted_answer(cancel))
+        events.insert(len(events) if answer[0] == EventKind.SESSION_CLOSED else 0, counted)
     return events + end_trading_day(state) if cancel.ends_day else events
 
 

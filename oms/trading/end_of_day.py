@@ -4,7 +4,14 @@ from __future__ import annotations
 
 from typing import Final
 
-from replicated_exchange.oms.events import Event, EventKind, SystemEventCode
+from replicated_exchange.oms import wire
+from replicated_exchange.oms.events import (
+    Event,
+    EventKind,
+    InstrumentDayEnded,
+    SystemEventCode,
+    TradingDayEnded,
+)
 from replicated_exchange.oms.state.exchange_state import ExchangeState
 from replicated_exchange.oms.state.work import Cursor, JobKind
 from replicated_exchange.oms.trading import reports
@@ -75,9 +82,15 @@ def close_instruments(turn: StageRun, done: int, *, keeps_bands: bool = False) -
             listing.previous_close = close
         else:
             listing.set_previous_close(close)
-        day = *listing.day.values(), listing.last_price
-        ended = reports.instrument_event(EventKind.INSTRUMENT_DAY_ENDED, listing, *day)
-        turn.events.append(ended)
+        ended = InstrumentDayEnded(
+            EventKind.INSTRUMENT_DAY_ENDED,
+            "",
+            listing.stock_locate,
+            listing.symbol,
+            *listing.day.values(),
+            listing.last_price,
+        )
+        turn.events.append(wire.whole(ended))
     if done == len(state.listings):
         record_index_closes(state)
     return done
@@ -135,7 +148,9 @@ def _books_closed(state: ExchangeState, cursor: Cursor) -> list[Event]:
 def _end_sessions(turn: StageRun, done: int) -> Stages:
     state = turn.state
     names = batch_of(turn, state.sessions, done, _SESSION_UNITS)
-    turn.events += [(int(EventKind.TRADING_DAY_ENDED), name) for name in names]
+    turn.events += [
+        wire.whole(TradingDayEnded(EventKind.TRADING_DAY_ENDED, name)) for name in names
+    ]
     if done + len(names) < len(state.sessions):
         return (stage(StageKind.END_SESSIONS, done + len(names)),)
     turn.events.append(reports.system_event(SystemEventCode.END_OF_SYSTEM_HOURS))

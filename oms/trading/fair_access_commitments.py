@@ -13,8 +13,9 @@ from itertools import chain
 from typing import Final
 
 from replicated_exchange.matching.types import BUY
+from replicated_exchange.oms import wire
 from replicated_exchange.oms.accounts.statuses import Party
-from replicated_exchange.oms.events import Event, EventKind
+from replicated_exchange.oms.events import Event, EventKind, HaltLocked
 from replicated_exchange.oms.linked_orders import LinkRole
 from replicated_exchange.oms.state.exchange_state import ExchangeState
 from replicated_exchange.oms.state.fair_access import Access, WaitKind
@@ -86,7 +87,12 @@ def lock_halt(
     orders of the firm wait. Return HaltLocked for each such instrument."""
     symbols = _symbols_of_halt(state, firm, party, sessions)
     until_ns = state.locked_halts.lock(party, state.last_time_ns) if symbols else 0
-    return [(int(EventKind.HALT_LOCKED), "", symbol, firm, until_ns) for symbol in symbols]
+    return _locks(symbols, firm, until_ns)
+
+
+def _locks(symbols: Iterable[str], firm: str, until_ns: int) -> list[Event]:
+    kind = EventKind.HALT_LOCKED
+    return [wire.whole(HaltLocked(kind, "", symbol, firm, until_ns)) for symbol in symbols]
 
 
 def report_breach(
@@ -99,7 +105,7 @@ def report_breach(
         return []
     firm = sessions[0].account.firm
     symbols = _symbols_of_halt(state, firm, party, sessions)
-    return [(int(EventKind.HALT_LOCKED), "", symbol, firm, until_ns) for symbol in symbols]
+    return _locks(symbols, firm, until_ns)
 
 
 def _symbols_of_halt(

@@ -9,10 +9,11 @@ from operator import attrgetter
 from typing import Any, Final
 
 from replicated_exchange.matching.types import BUY
+from replicated_exchange.oms import wire
 from replicated_exchange.oms.accounts.fee_rates import STANDARD, Schedule
 from replicated_exchange.oms.accounts.ledger import AccountState
 from replicated_exchange.oms.accounts.limits import AccountType, stored
-from replicated_exchange.oms.events import CancelReason, Event, EventKind
+from replicated_exchange.oms.events import CancelReason, Event, EventKind, FeeRatesSet, FeeTiersSet
 from replicated_exchange.oms.state.exchange_state import ExchangeState
 from replicated_exchange.oms.state.order_state import Order
 from replicated_exchange.oms.state.partitions import Topic
@@ -132,12 +133,14 @@ def changes_of(
     """The events that report the difference in rates, and in the tiers of `named` accounts."""
     events: list[Event] = []
     if before.rates != after.rates:
-        events.append((int(EventKind.FEE_RATES_SET), "", is_in_force, after.rate_rows()))
+        rates = FeeRatesSet(EventKind.FEE_RATES_SET, "", is_in_force, after.rate_rows())
+        events.append(wire.whole(rates))
     moved = [
         (name, after.tier_of(name)) for name in named if before.tier_of(name) != after.tier_of(name)
     ]
     for first in range(0, len(moved), TIERS_PER_EVENT):
         rows = tuple(moved[first : first + TIERS_PER_EVENT])
         remaining = len(moved) - first - len(rows)
-        events.append((int(EventKind.FEE_TIERS_SET), "", is_in_force, remaining, rows))
+        tiers = FeeTiersSet(EventKind.FEE_TIERS_SET, "", is_in_force, remaining, rows)
+        events.append(wire.whole(tiers))
     return events

@@ -2,26 +2,20 @@
 
 from __future__ import annotations
 
-from typing import Final
-
 from replicated_exchange.oms.accounts.ledger import AccountState
-from replicated_exchange.oms.events import Event, OrderExecuted, RejectReason
+from replicated_exchange.oms.events import Event, RejectReason
 from replicated_exchange.oms.price import format_exactly, format_price
 from replicated_exchange.oms.state.order_state import Order
 from replicated_exchange.oms.trading.reports import with_fee
 from replicated_exchange.oms.trading.risk import Refusal
 
-_LAST_QTY: Final = OrderExecuted._fields.index("last_qty")
-_LAST_PRICE: Final = OrderExecuted._fields.index("last_price")
-_LIQUIDITY: Final = OrderExecuted._fields.index("liquidity")
 
-
-def charged(executed: Event, order: Order) -> Event:
+def charged(executed: Event, order: Order, quantity: int, price: int, liquidity: int) -> Event:
     """Book the fee of an execution, and return its OrderExecuted with the fee."""
     position = order.position
     if position is None or (tariff := position.account.tariff) is None:
         return executed
-    fee = tariff.fee(executed[_LIQUIDITY], executed[_LAST_QTY], executed[_LAST_PRICE])
+    fee = tariff.fee(liquidity, quantity, price)
     position.account.pay_fee(fee)
     return with_fee(executed, fee)
 

@@ -9,12 +9,13 @@ from collections.abc import Callable, Iterator, Mapping
 from fractions import Fraction
 from typing import Final
 
+from replicated_exchange.oms import wire
 from replicated_exchange.oms.accounts.corporate_action_entitlements import (
     CASH_PER_UNIT,
     ActionKind,
     ActionTerms,
 )
-from replicated_exchange.oms.events import Event, EventKind
+from replicated_exchange.oms.events import Event, EventKind, IndexSet
 from replicated_exchange.oms.events.indices import IndexCause, Weighting
 from replicated_exchange.oms.state.exchange_state import ExchangeState
 from replicated_exchange.oms.state.indices import (
@@ -50,8 +51,17 @@ def level_of(state: ExchangeState, index: Index) -> int:
 
 
 def index_set(state: ExchangeState, index: Index, cause: IndexCause, symbol: str = "") -> Event:
-    facts = level_of(state, index), divisor_text(index.scale.divisor), len(index.members)
-    return (int(EventKind.INDEX_SET), "", index.name, int(cause), symbol, *facts)
+    stated = IndexSet(
+        EventKind.INDEX_SET,
+        "",
+        index.name,
+        int(cause),
+        symbol,
+        level=level_of(state, index),
+        divisor=divisor_text(index.scale.divisor),
+        members=len(index.members),
+    )
+    return wire.whole(stated)
 
 
 def set_members(

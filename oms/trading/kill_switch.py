@@ -12,11 +12,12 @@ from itertools import compress
 from operator import attrgetter
 from typing import Final
 
+from replicated_exchange.oms import wire
 from replicated_exchange.oms.accounts.ledger import AccountState, Ledger
-from replicated_exchange.oms.accounts.limit_sums import CHECKED_AFTERWARDS, DAY_LOSS, DaySums
+from replicated_exchange.oms.accounts.limit_sums import CHECKED_AFTERWARDS, DAY_LOSS, DaySums, Meter
 from replicated_exchange.oms.accounts.limits import BreachAction, Scope, Status, clamped
 from replicated_exchange.oms.accounts.statuses import Party
-from replicated_exchange.oms.events import Event, EventKind
+from replicated_exchange.oms.events import Event, EventKind, LimitNeared, StatusSet
 from replicated_exchange.oms.state.customers_idle import if_awake
 from replicated_exchange.oms.state.exchange_state import ExchangeState
 from replicated_exchange.oms.state.partitions import halt_name
@@ -27,7 +28,6 @@ from replicated_exchange.oms.trading.fair_access_commitments import report_breac
 from replicated_exchange.oms.trading.margin_calls import count_prices, review
 from replicated_exchange.oms.trading.margin_restatement import restate_positions
 
-_STATUS_SET: Final = int(EventKind.STATUS_SET)
 _STATUS_OF: Final = {
     int(BreachAction.BLOCK): int(Status.REDUCING),
     int(BreachAction.KILL): int(Status.HALTED),
@@ -77,7 +77,11 @@ def put_ordered_status(
     is_halt = state.partitions.peers and status and not party.symbol
     is_known = is_halt and state.statuses.of(party, by_firm=by_firm) == status
     events = put_status(state, party, status, by_firm=by_firm)
-    return [e for e in events if e[0] != _STATUS_SET or not e[1]] if is_known else events
+    return [each for each in events if not _is_status_of_a_session(each)] if is_known else events
+
+
+def _is_status_of_a_session(event: Event) -> bool:
+    return event[0] == EventKind.STATUS_SET and bool(wire.read(StatusSet, event).owner)
 
 
 def announce_status(
@@ -99,8 +103,9 @@ def announce_status(
 
     def event(owner: str, of_exchange: int, count: int) -> Event:
         is_the_firms = of_firm > of_exchange or (by_firm and of_firm == of_exchange)
-        end = (True,) if is_the_firms else ()
-        return _STATUS_SET, owner, *party, max(of_exchange, of_firm), count, *end
+        strictest = max(of_exchange, of_firm)
+        stated = StatusSet(EventKind.STATUS_SET, owner, *party, strictest, count, is_the_firms)
+        return wire.trimmed(stated)
 
     shown = status_for_members(state, party)
     own = (event(each.name, shown, count) for each, count in zip(sessions, counts, strict=True))
@@ -135,6 +140,20 @@ def withdraw_orders(
     return counts
 
 
+def limit_neared(state: ExchangeState, sums: DaySums, meter: Meter, used: int, level: int) -> Event:
+    neared = LimitNeared(
+        EventKind.LIMIT_NEARED,
+        state.warned_session(sums),
+        sums.scope,
+        sums.name,
+        meter.control,
+        used,
+        limit=meter.most,
+        percent=level,
+    )
+    return wire.whole(neared)
+
+
 def watch_limits(state: ExchangeState) -> list[Event]:
     """Read the meters of the accounts that the last command touched, and emit LimitNeared for each
     newly reached level. The breach action runs when the net value or the loss reaches its limit and
@@ -161,9 +180,7 @@ def watch_limits(state: ExchangeState) -> list[Event]:
                 has_risen = used > meter.used
                 level = meter.read(used)
                 if level:
-                    owner = state.warned_session(sums)
-                    head = (int(EventKind.LIMIT_NEARED), owner, sums.scope, sums.name)
-                    events.append((*head, meter.control, clamped(used), meter.most, level))
+                    events.append(limit_neared(state, sums, meter, clamped(used), level))
                 is_breach = meter.control in CHECKED_AFTERWARDS and used >= meter.most
                 if is_breach and (level or has_risen):
                     events += act_on_breach(state, sums)

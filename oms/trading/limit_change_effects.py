@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from typing import NamedTuple
 
+from replicated_exchange.oms import wire
 from replicated_exchange.oms.accounts.limits import Status
 from replicated_exchange.oms.accounts.statuses import Party
 from replicated_exchange.oms.events import AccountMoved, Event, EventKind, LimitsSet, StatusSet
@@ -31,12 +32,14 @@ def breach_in(events: Iterable[Event]) -> Breach | None:
     for event in events:
         if party is None:
             if event[0] == EventKind.LIMITS_SET:
-                limits = LimitsSet(*event)
+                limits = wire.read(LimitsSet, event)
                 party = Party(limits.scope, limits.name, "")
         elif event[0] == EventKind.OPERATOR_ACTED:
             break
-        elif event[:5] == (EventKind.STATUS_SET, "", *party):
-            now = StatusSet(*event)
+        elif event[0] == EventKind.STATUS_SET:
+            now = wire.read(StatusSet, event)
+            if now.owner or Party(now.scope, now.name, now.symbol) != party:
+                continue
             # The event has the firm's status if that is stricter, which only `block` allows.
             return Breach(party, Status.REDUCING if now.by_firm else Status(now.status), now.orders)
     return None

@@ -11,8 +11,15 @@ from collections.abc import Iterable, Sequence
 from typing import Final
 
 from replicated_exchange.matching.types import BUY, DAY, LIMIT, SALES, SELL, STOPS, TimeInForce
+from replicated_exchange.oms import wire
 from replicated_exchange.oms.accounts.ledger import Position
-from replicated_exchange.oms.events import CancelReason, Event, EventKind, RejectReason
+from replicated_exchange.oms.events import (
+    CancelReason,
+    Event,
+    EventKind,
+    ListReported,
+    RejectReason,
+)
 from replicated_exchange.oms.events.linked_orders import ListMember, ListOccasion
 from replicated_exchange.oms.linked_orders import LinkRole, OrderClass
 from replicated_exchange.oms.price import format_price
@@ -259,8 +266,9 @@ def list_reported(
         order = session.open_orders.get(order_id) or session.names.target(member.cl_ord_id)
         if isinstance(order, LinkedOrder) and order.order_id == order_id:
             rows[place] = member_of(state, order)
-    head = int(EventKind.LIST_REPORTED), owner, list_id, int(occasion), msg_seq_num
-    return (*head, tuple(map(tuple, rows)))
+    orders = tuple(map(tuple, rows))
+    kind = EventKind.LIST_REPORTED
+    return wire.whole(ListReported(kind, owner, list_id, int(occasion), msg_seq_num, orders))
 
 
 def note_end(state: ExchangeState, order: LinkedOrder) -> bool:

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
+from replicated_exchange.oms import wire
 from replicated_exchange.oms.commands import (
     AllocateShares,
     ChangeOrder,
     Command,
-    CommandKind,
     EnterLinkedOrders,
     EnterOrder,
     Leg,
@@ -21,18 +21,17 @@ def account_of_command(state: ExchangeState, session: Session, command: Command)
     """The account whose cash a command may need. It is the session's own if the command names
     none that the session has."""
     named, order = "", object()
-    match command[0] if session.mandates else None:
-        case CommandKind.ENTER_ORDER:
-            named = command[EnterOrder._fields.index("account")]
-        case CommandKind.ENTER_LINKED_ORDERS:
-            legs = command[EnterLinkedOrders._fields.index("legs")]
+    match wire.read_command(command) if session.mandates else None:
+        case EnterOrder() as entry:
+            named = entry.account
+        case EnterLinkedOrders(legs=legs):
             named = Leg(*legs[0]).account if legs else ""
-        case CommandKind.REPLACE_ORDER:
-            order = session.names.target(command[ReplaceOrder._fields.index("orig_cl_ord_id")])
-        case CommandKind.CHANGE_ORDER:
-            order = _known(session, command[ChangeOrder._fields.index("order_id")])
-        case CommandKind.ALLOCATE_SHARES:
-            named = account_of_allocation(state, session, AllocateShares(*command))
+        case ReplaceOrder() as replace:
+            order = session.names.target(replace.orig_cl_ord_id)
+        case ChangeOrder(order_id=order_id):
+            order = _known(session, order_id)
+        case AllocateShares() as allocation:
+            named = account_of_allocation(state, session, allocation)
     return session.mandate_for(order.account if isinstance(order, Order) else named).account.account
 
 

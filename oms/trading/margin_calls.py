@@ -11,14 +11,15 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from itertools import islice
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from replicated_exchange.matching.types import BUY
+from replicated_exchange.oms import wire
 from replicated_exchange.oms.accounts.ledger import AccountState, Ledger
 from replicated_exchange.oms.accounts.limits import AccountType, clamped
 from replicated_exchange.oms.accounts.margin_calls import ENDS_AT_PERCENT, Call, CallReason
 from replicated_exchange.oms.commands import HOME
-from replicated_exchange.oms.events import CancelReason, Event, EventKind
+from replicated_exchange.oms.events import AccountCalled, CallEnded, CancelReason, Event, EventKind
 from replicated_exchange.oms.price import BASIS_POINTS
 from replicated_exchange.oms.state.exchange_state import ExchangeState
 from replicated_exchange.oms.state.order_state import Order
@@ -136,14 +137,14 @@ def _put_call(
             return []
         del calls.open[name]
         _set_called(state, account, False)
-        return [(int(EventKind.CALL_ENDED), owner, name) for owner in owners]
+        return [wire.whole(CallEnded(EventKind.CALL_ENDED, owner, name)) for owner in owners]
     calls.open[name] = call
     events: list[Event] = []
     if before is None or before.reason != call.reason:
         calls.issued += before is None and "" in owners
         _set_called(state, account, True)
-        facts = call_facts(state, account)
-        events += [(int(EventKind.ACCOUNT_CALLED), owner, name, *facts) for owner in owners]
+        called, last_field = _account_called(state, account, call)
+        events += [wire.up_to(called._replace(owner=owner), last_field) for owner in owners]
         if asks:
             ask_for_margin(state, account, amount_of_call(state, account))
     return events + cancel_adding_orders(state, account)
@@ -176,26 +177,44 @@ def amount_of_call(state: ExchangeState, account: AccountState) -> int:
 
 def call_facts(state: ExchangeState, account: AccountState) -> tuple[Any, ...]:
     """The fields of AccountCalled after the account, as of now; () without a call."""
-    ledger = state.started_ledger
-    call = ledger.calls.open.get(account.name)
+    call = state.started_ledger.calls.open.get(account.name)
     if call is None:
         return ()
+    _kind, _owner, _account, *facts = wire.up_to(*_account_called(state, account, call))
+    return tuple(facts)
+
+
+def _account_called(
+    state: ExchangeState, account: AccountState, call: Call
+) -> tuple[AccountCalled, str]:
+    """The event as of now, without an owner, and the last of its fields that applies."""
+    ledger = state.started_ledger
     rest = state.rest_of(account.name)
     maintenance = account.maintenance + rest.maintenance if account.account_type == _MARGIN else 0
     due = 0 if call.reason == CallReason.DEBT else _amount_due(state, account)
     due = max(due, _debt(state, account))
-    sums = map(clamped, (account.equity + rest.equity, maintenance, due))
     deadline_ns = call.deadline_ns if ledger.margin_rules.liquidates else 0
     has_positions = rest.positions or any(each.quantity for each in account.positions.values())
     if state.rules.liquidation_ends_calls and not has_positions:
         deadline_ns = 0
-    facts = call.reason, *sums, call.since_ns, deadline_ns
+    called = AccountCalled(
+        EventKind.ACCOUNT_CALLED,
+        "",
+        account.name,
+        call.reason,
+        equity=clamped(account.equity + rest.equity),
+        maintenance=clamped(maintenance),
+        amount=clamped(due),
+        since_ns=call.since_ns,
+        deadline_ns=deadline_ns,
+    )
     date = close_out_date(state, account.name) if call.reason == CallReason.DEBT else None
-    of_debt = () if date is None else (date, not unpaid_debt(state, account))
+    if date is not None:
+        called = called._replace(close_out_date=date, is_covered=not unpaid_debt(state, account))
     if state.rules.liquidation_ends_calls and deadline_ns:
         waits_for = obstacle(state, ledger, account, state.last_time_ns)
-        return *facts, *(of_debt or (0, False)), state.dates.zone, waits_for
-    return *facts, *of_debt
+        return called._replace(time_zone=state.dates.zone, waits_for=waits_for), "waits_for"
+    return called, "deadline_ns" if date is None else "is_covered"
 
 
 def reason_of_call(state: ExchangeState, account: AccountState) -> int:
@@ -351,27 +370,47 @@ def _cancel_some(state: ExchangeState, name: str, cursor: Cursor, room: int) -> 
     return events, following
 
 
-def credit_facts(state: ExchangeState, account: AccountState) -> tuple[Any, ...]:
-    """The fields of AccountReported from `maintenance` on."""
+class CreditFacts(NamedTuple):
+    """The fields of AccountReported from `maintenance` on, and the last one that applies to the
+    account. The event ends with that one."""
+
+    maintenance: int
+    buying_power: int
+    initial_bps: int
+    withdrawable: int
+    call: tuple[int | str, ...]
+    unsettled: int = -1
+    own_margin: tuple[int, ...] = ()
+    moved: int = 0
+    withheld: tuple[int, ...] = ()
+    figures: tuple[int, ...] = ()
+    last_field: str = "call"
+
+
+def credit_facts(state: ExchangeState, account: AccountState) -> CreditFacts:
     ledger = state.started_ledger
     is_margin = account.account_type == AccountType.MARGIN
     own = figures_of(state, account) if account.lends_at_marks else None
     unsettled = own.unsettled if own else unsettled_cash(state, account)
     rates = ledger.usual_rates(account)
-    optional: list[Any] = [clamped(unsettled)] if state.clearing.switches.settled_cash else []
-    if is_margin and account.own_margin is not None:
-        optional = [*(optional or [-1]), tuple(rates.of_account)]
-    if state.partitions.peers:
-        optional += [*(-1, ())[len(optional) :], clamped(state.partitions.moved(account.name))]
-    if own and (own.withheld or state.is_divided):
-        optional += [*(-1, (), 0)[len(optional) :], tuple(map(clamped, own.withheld))]
-    if own and state.is_divided:
-        optional.append(own.numbers())
-    return (
-        clamped(account.maintenance if is_margin else 0),
-        clamped(own.buying_power if own else old_rules.buying_power(state, account)),
-        rates.initial_long_bps if is_margin else BASIS_POINTS,
-        clamped(own.withdrawable if own else old_rules.shown_as_free(state, account, unsettled)),
-        call_facts(state, account),
-        *optional,
+    facts = CreditFacts(
+        maintenance=clamped(account.maintenance if is_margin else 0),
+        buying_power=clamped(own.buying_power if own else old_rules.buying_power(state, account)),
+        initial_bps=rates.initial_long_bps if is_margin else BASIS_POINTS,
+        withdrawable=clamped(
+            own.withdrawable if own else old_rules.shown_as_free(state, account, unsettled)
+        ),
+        call=call_facts(state, account),
     )
+    if state.clearing.switches.settled_cash:
+        facts = facts._replace(unsettled=clamped(unsettled), last_field="unsettled")
+    if is_margin and account.own_margin is not None:
+        facts = facts._replace(own_margin=tuple(rates.of_account), last_field="own_margin")
+    if state.partitions.peers:
+        moved = clamped(state.partitions.moved(account.name))
+        facts = facts._replace(moved=moved, last_field="moved")
+    if own and (own.withheld or state.is_divided):
+        facts = facts._replace(withheld=tuple(map(clamped, own.withheld)), last_field="withheld")
+    if own and state.is_divided:
+        facts = facts._replace(figures=own.numbers(), last_field="figures")
+    return facts

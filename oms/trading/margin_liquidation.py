@@ -20,11 +20,12 @@ from replicated_exchange.matching.types import (
     TimeInForce,
     is_within,
 )
+from replicated_exchange.oms import wire
 from replicated_exchange.oms.accounts.figures import Figures
 from replicated_exchange.oms.accounts.ledger import AccountState, Ledger, Position
 from replicated_exchange.oms.accounts.limits import AccountType, Status
 from replicated_exchange.oms.accounts.margin_calls import ENDS_AT_PERCENT, CallReason
-from replicated_exchange.oms.events import CancelReason, Event, EventKind
+from replicated_exchange.oms.events import CancelReason, Event, EventKind, LiquidationOrdered
 from replicated_exchange.oms.price import BASIS_POINTS, HIGHEST_PRICE, format_price
 from replicated_exchange.oms.state.exchange_state import ExchangeState
 from replicated_exchange.oms.state.fair_access import WaitKind
@@ -376,7 +377,17 @@ def _close(state: ExchangeState, ledger: Ledger, closing: Closing) -> list[Event
     session.names.bind(name, order)
     order.position, order.held_price = position, price
     ledger.calls.liquidation_orders += 1
-    facts = account, name, number, symbol, side, quantity, price
-    trading.events.append((int(EventKind.LIQUIDATION_ORDERED), session.name, *facts))
+    ordered = LiquidationOrdered(
+        EventKind.LIQUIDATION_ORDERED,
+        session.name,
+        account,
+        cl_ord_id=name,
+        order_id=number,
+        symbol=symbol,
+        side=side,
+        quantity=quantity,
+        price=price,
+    )
+    trading.events.append(wire.whole(ordered))
     with without_effect_on_the_mark(state, state.listings[symbol]):
         return trading.accept(order, None, is_requested=False)

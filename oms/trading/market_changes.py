@@ -9,7 +9,14 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final
 
-from replicated_exchange.oms.events import CancelReason, EventKind, SystemEventCode, TradingState
+from replicated_exchange.oms import wire
+from replicated_exchange.oms.events import (
+    CancelReason,
+    EventKind,
+    OpeningHeld,
+    SystemEventCode,
+    TradingState,
+)
 from replicated_exchange.oms.state.exchange_state import ExchangeState
 from replicated_exchange.oms.state.trading_state import (
     CLOSED_STATES,
@@ -138,7 +145,8 @@ def _follow_phase(
     if has_actions and listing.trading_state in NO_ENTRY and target[0] not in NO_ENTRY:
         number = state.proposals.keeping_closed(state.last_time_ns).get(listing.symbol)
         if number is not None:
-            turn.events.append((int(EventKind.OPENING_HELD), "", listing.symbol, number))
+            held = OpeningHeld(EventKind.OPENING_HELD, "", listing.symbol, number)
+            turn.events.append(wire.whole(held))
             return ()
     if target == (listing.trading_state, listing.trading_reason):
         return ()

@@ -13,7 +13,8 @@ from heapq import nlargest
 from typing import TYPE_CHECKING, Final
 
 from replicated_exchange.matching.types import BUY
-from replicated_exchange.oms.events import Event, EventKind
+from replicated_exchange.oms import wire
+from replicated_exchange.oms.events import ClosingPricesStated, Event, EventKind
 from replicated_exchange.oms.price import BASIS_POINTS
 from replicated_exchange.oms.state.exchange_state import ExchangeState
 from replicated_exchange.oms.state.order_state import Order
@@ -81,9 +82,11 @@ def state_closing_prices(state: ExchangeState, symbols: Iterable[str]) -> list[E
         for symbol in symbols
         for each in [state.ledger.securities[symbol]]
     ]
-    head = int(EventKind.CLOSING_PRICES_STATED), "", state.bookings.closing_date
+    kind = EventKind.CLOSING_PRICES_STATED
+    date = state.bookings.closing_date
     starts = range(0, len(rows), _PRICES_PER_EVENT)
-    return [(*head, tuple(rows[at : at + _PRICES_PER_EVENT])) for at in starts]
+    parts = (tuple(rows[at : at + _PRICES_PER_EVENT]) for at in starts)
+    return [wire.whole(ClosingPricesStated(kind, "", date, prices)) for prices in parts]
 
 
 def _distance_bps(listing: Listing, price: int) -> int:

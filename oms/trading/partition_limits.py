@@ -12,11 +12,11 @@ from typing import Final
 from replicated_exchange.oms.accounts.ledger import AccountState, Ledger
 from replicated_exchange.oms.accounts.limit_sums import DAY_LOSS, NET_VALUE, DaySums, Meter
 from replicated_exchange.oms.accounts.limits import clamped
-from replicated_exchange.oms.events import Event, EventKind
+from replicated_exchange.oms.events import Event
 from replicated_exchange.oms.state.exchange_state import ExchangeState
 from replicated_exchange.oms.state.partition_summaries import Day, Readings, Totals
 from replicated_exchange.oms.state.partitions import Topic
-from replicated_exchange.oms.trading.kill_switch import act_on_breach
+from replicated_exchange.oms.trading.kill_switch import act_on_breach, limit_neared
 
 _NOTHING: Final = Totals()
 _UNREAD: Final = Readings()
@@ -132,8 +132,7 @@ def read_sums(
         level = meter.read(used)
         meters[place] = most, used, meter.level
         if state.partitions.is_home and level > Meter(control, most).read(largest):
-            head = int(EventKind.LIMIT_NEARED), state.warned_session(sums), sums.scope, sums.name
-            events.append((*head, control, used, most, level))
+            events.append(limit_neared(state, sums, meter, used, level))
         is_breach |= used >= most and (level > 0 or used > last_used)
     state.summaries.readings[name] = Readings(day, (meters[0], meters[1]))
     return events + (act_on_breach(state, sums) if is_breach and acts else [])

@@ -6,11 +6,19 @@ from __future__ import annotations
 import hashlib
 import json
 from collections.abc import Iterable, Sequence
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeAlias
 
+from replicated_exchange.oms import wire
 from replicated_exchange.oms.accounts.ledger import AccountState
 from replicated_exchange.oms.accounts.limits import HIGHEST_VALUE, outgrows
-from replicated_exchange.oms.commands import Command, CommandKind
+from replicated_exchange.oms.commands import (
+    Command,
+    CommandKind,
+    FullAdjustCash,
+    FullAdjustPositions,
+    FullTransferAssets,
+)
+from replicated_exchange.oms.named_tuples import values_before
 from replicated_exchange.oms.price import format_exactly
 from replicated_exchange.oms.state.exchange_state import ExchangeState
 from replicated_exchange.oms.trading.paper_money import warnings_of_funding
@@ -31,12 +39,17 @@ DELIVERIES_TOGETHER: Final = 200
 
 _CORRECTION: Final = "correction"
 _HOUR_NS: Final = 3_600 * 10**9
-_REFERENCE_AT: Final[dict[int, int]] = {
-    CommandKind.ADJUST_CASH: 3,
-    CommandKind.ADJUST_POSITIONS: 2,
-    CommandKind.TRANSFER_ASSETS: 7,
+_WithReference: TypeAlias = FullAdjustCash | FullAdjustPositions | FullTransferAssets
+_WITH_REFERENCE: Final = (
+    CommandKind.ADJUST_CASH,
+    CommandKind.ADJUST_POSITIONS,
+    CommandKind.TRANSFER_ASSETS,
+)
+_ASKED_TYPES: Final[dict[object, tuple[type, ...]]] = {
+    CommandKind.ADJUST_CASH: (int, str, int, str),
+    CommandKind.TRANSFER_ASSETS: (int, str, str, int, str, int, str, str),
 }
-"""The place of the optional reference. The fields before it say what is booked."""
+"""The types of a payment's fields in a query, up to its reference."""
 
 
 class Payment(NamedTuple):
@@ -49,27 +62,36 @@ class Payment(NamedTuple):
     amount: int
 
 
+def _read(command: Command) -> _WithReference | None:
+    """A command that may have a reference; None for any other, such as that of a proposal."""
+    if not command or command[0] not in _WITH_REFERENCE:
+        return None
+    asked = wire.read_command(command)
+    return asked if isinstance(asked, _WithReference) else None
+
+
 def payment_in(command: Command) -> Payment | None:
     """The payment of an AdjustCash or a TransferAssets."""
-    match command:
-        case CommandKind.ADJUST_CASH, account, amount, *_:
-            return Payment(account, "", "", amount)
-        case CommandKind.TRANSFER_ASSETS, source, target, amount, symbol, quantity, *_:
-            return Payment(source, target, symbol, quantity if symbol else amount)
+    match _read(command):
+        case FullAdjustCash() as cash:
+            return Payment(cash.account, "", "", cash.amount)
+        case FullTransferAssets() as transfer:
+            amount = transfer.quantity if transfer.symbol else transfer.amount
+            return Payment(transfer.source, transfer.target, transfer.symbol, amount)
     return None
 
 
 def payments_in(command: Command) -> list[Payment]:
     """The same, or the rows of an AdjustPositions."""
-    if command[0] == CommandKind.ADJUST_POSITIONS:
-        return _deliveries(command[1])
+    if isinstance(asked := _read(command), FullAdjustPositions):
+        return _deliveries(asked.positions)
     return [payment] if (payment := payment_in(command)) else []
 
 
 def reference_in(command: Command) -> str:
     """The reference of a payment or a delivery; "" if it has none, and for other commands."""
-    place = _REFERENCE_AT.get(command[0], len(command))
-    return str(command[place]) if place < len(command) else ""
+    asked = _read(command)
+    return "" if asked is None else asked.reference
 
 
 def digest_of(*values: object) -> bytes:
@@ -79,10 +101,11 @@ def digest_of(*values: object) -> bytes:
 def _identity(command: Command) -> tuple[bytes, bytes]:
     """The digests of a command's reference and of its values. Each part of an import has the
     digest of the whole file among its values."""
-    place, part, whole = _REFERENCE_AT[command[0]], 0, ""
-    if command[0] == CommandKind.ADJUST_POSITIONS:
-        part, whole = (*command[3:4], 0)[0], (*command[4:], "")[0]
-    return digest_of(command[place], part), digest_of(*command[:place], whole)[:8]
+    asked = _read(command)
+    assert asked is not None, f"a command of kind {command[0]} has no reference"
+    part, whole = (asked.part, asked.whole) if isinstance(asked, FullAdjustPositions) else (0, "")
+    values = values_before(asked, "reference")  # these say what is booked
+    return digest_of(asked.reference, part), digest_of(*values, whole)[:8]
 
 
 def has_same_reference(one: Command, other: Command) -> bool:
@@ -141,7 +164,12 @@ def refusal_by_reference(state: ExchangeState, command: Command) -> str:
 
 def is_booked(state: ExchangeState, command: Command) -> bool:
     """Whether the command's reference is booked, with these values."""
-    return refusal_by_reference(state, command).endswith(NOTHING_NEW)
+    reference = reference_in(command)
+    if not reference or reference_problem(reference):
+        return False
+    key, content = _identity(command)
+    known = state.payments.references.get(key)
+    return known is not None and known[0] == content
 
 
 def is_import_started(state: ExchangeState, reference: str) -> bool:
@@ -196,7 +224,8 @@ def _value_of(state: ExchangeState, payment: Payment) -> int:
 def refusal_by_limit(state: ExchangeState, command: Command) -> str:
     """Check this last, because `force` lifts no other refusal."""
     payment, limit = payment_in(command), state.payments.limit
-    if not limit or any(command[_REFERENCE_AT[command[0]] + (1 if payment else 3) :]):
+    asked = _read(command)
+    if not limit or asked is None or asked.force:
         return ""
     for each in payments_in(command):
         if (value := _value_of(state, each)) > limit:
@@ -330,9 +359,10 @@ def payment_facts(state: ExchangeState, *fields: Any) -> answers.Payment:
     the account, the symbol and the quantity of each row in turn."""
     if len(fields) > 1 and fields[0] == CommandKind.ADJUST_POSITIONS:
         return _delivery_facts(state, fields[1:-1], fields[-1])
-    shapes = (int, str, int, str), (int, str, str, int, str, int, str, str)
-    payment = payment_in(fields) if tuple(map(type, fields)) in shapes else None
-    if payment is None or len(fields) != _REFERENCE_AT[fields[0]] + 1:
+    types = tuple(map(type, fields))
+    is_payment = types[:1] == (int,) and types == _ASKED_TYPES.get(fields[0])
+    payment = payment_in(fields) if is_payment else None
+    if payment is None:
         raise ValueError("the values must be those of a payment, up to its reference")
     is_new = not refusal_by_reference(state, fields)
     return {
@@ -346,7 +376,9 @@ def _delivery_facts(state: ExchangeState, cells: Sequence[Any], reference: Any) 
     if [*map(type, cells), type(reference)] != [str, str, int] * count + [str]:
         raise ValueError(f"the values must be up to {DELIVERIES_TOGETHER} rows and a reference")
     rows = [cells[first : first + 3] for first in range(0, len(cells), 3)]
-    command = int(CommandKind.ADJUST_POSITIONS), rows, reference
+    # A query has no costs. Neither the limit nor the digest of the reference depends on them.
+    positions = tuple((account, symbol, quantity, 0) for account, symbol, quantity in rows)
+    command = FullAdjustPositions(CommandKind.ADJUST_POSITIONS, positions, reference)
     is_started = bool(reference) and _identity(command)[0] in state.payments.references
     doubts = _similar_references(state, command) + _equal_corrections(state, _deliveries(rows))
     doubts += warnings_of_funding(state, (account for account, *_ in rows))

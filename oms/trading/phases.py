@@ -13,7 +13,8 @@ from operator import attrgetter
 from typing import Final
 
 from replicated_exchange.matching.types import BUY, SELL
-from replicated_exchange.oms.events import CancelReason, EventKind, TradingState
+from replicated_exchange.oms import wire
+from replicated_exchange.oms.events import CancelReason, EventKind, PriceBandSet, TradingState
 from replicated_exchange.oms.events.codes import LOSS_REASON
 from replicated_exchange.oms.state.exchange_state import ExchangeState
 from replicated_exchange.oms.state.order_state import Order, SpecialOrder
@@ -280,5 +281,6 @@ def report_band(turn: StageRun, reference_price: int) -> None:
     """Publish the band. A reference price of 0 means that there is none."""
     listing = turn.listing
     band = (listing.band_low, listing.band_high) if reference_price else (0, 0)
-    event = reports.instrument_event(EventKind.PRICE_BAND_SET, listing, reference_price, *band)
-    turn.events.append(event)
+    kind = EventKind.PRICE_BAND_SET
+    stated = PriceBandSet(kind, "", listing.stock_locate, listing.symbol, reference_price, *band)
+    turn.events.append(wire.whole(stated))

@@ -14,7 +14,16 @@ from operator import attrgetter
 from typing import Any, Final
 
 from replicated_exchange.matching.types import Side
-from replicated_exchange.oms.events import CancelReason, Event, EventKind, TradingState
+from replicated_exchange.oms import wire
+from replicated_exchange.oms.events import (
+    CancelReason,
+    CircuitBreakersSet,
+    CircuitBreakerTripped,
+    Event,
+    EventKind,
+    ShortSalesRestricted,
+    TradingState,
+)
 from replicated_exchange.oms.events.codes import LOSS_REASON
 from replicated_exchange.oms.price import BASIS_POINTS
 from replicated_exchange.oms.state.exchange_state import ExchangeState
@@ -74,7 +83,6 @@ _END_OF_DAY_NS: Final = 2**63 - 1
 
 _HALTED: Final = int(TradingState.HALTED)
 _AUCTION_CALL: Final = int(TradingState.AUCTION_CALL)
-_BREAKERS_SET: Final = int(EventKind.CIRCUIT_BREAKERS_SET)
 
 _WATCH_UNITS: Final = 8
 _CHANGE_UNITS: Final = 20
@@ -119,7 +127,7 @@ def _lift_restrictions(turn: StageRun, had_levels: tuple[int, ...]) -> Stages:
         turn.submit_for_each(restricted, (stage(StageKind.LIFT_RESTRICTION),))
     levels = breaker_levels(state)
     if state.market_hours_started and levels != had_levels and levels:
-        turn.events.append((_BREAKERS_SET, "", *levels))
+        turn.events.append(_breakers_set(levels))
     return ()
 
 
@@ -157,6 +165,10 @@ def _protect(turn: StageRun, luld_bps: int, volatility_bps: int, index_weight: i
     return (SETTLE,)
 
 
+def _breakers_set(levels: Sequence[int]) -> Event:
+    return wire.whole(CircuitBreakersSet(EventKind.CIRCUIT_BREAKERS_SET, "", *levels))
+
+
 def start_market_hours(state: ExchangeState) -> list[Event]:
     """Start a new day for the circuit breakers and for the trades that can be busted."""
     if state.rules.busts_reach_the_previous_day:
@@ -166,7 +178,7 @@ def start_market_hours(state: ExchangeState) -> list[Event]:
     state.market_hours_since_ns = state.last_time_ns
     state.breaker_level = 0
     levels = breaker_levels(state)
-    return [(_BREAKERS_SET, "", *levels)] if levels else []
+    return [_breakers_set(levels)] if levels else []
 
 
 def breaker_levels(state: ExchangeState) -> tuple[int, ...]:
@@ -355,7 +367,9 @@ def restrict_short_sales(state: ExchangeState, listing: Listing, days: int) -> l
     """Restrict short sales in an instrument for this many trading days, including the current one:
     ShortSalesRestricted, and cancels of the short sales with a minimum quantity."""
     trading = SpecialTrading(state, listing)
-    trading.events.append(reports.instrument_event(EventKind.SHORT_SALES_RESTRICTED, listing, days))
+    kind = EventKind.SHORT_SALES_RESTRICTED
+    restricted = ShortSalesRestricted(kind, "", listing.stock_locate, listing.symbol, days)
+    trading.events.append(wire.whole(restricted))
     listing.short_sale_days = days
     if days:
         waiting = [order for order in listing.minimum_quantity if order.side == Side.SELL_SHORT]
@@ -463,7 +477,8 @@ def _watch_index(turn: StageRun) -> Stages:
     if state.partitions.peers:
         ends_ns = note_trip(state, level, index, ends_ns)
     state.breaker_level = level
-    turn.events.append((int(EventKind.CIRCUIT_BREAKER_TRIPPED), "", level, index))
+    tripped = CircuitBreakerTripped(EventKind.CIRCUIT_BREAKER_TRIPPED, "", level, index)
+    turn.events.append(wire.whole(tripped))
     if ends_ns > state.last_time_ns:  # the trip of another partition may be over
         halt = stage(StageKind.HALT_BY_BREAKER, BREAKER_HALTS[level], ends_ns)
         turn.submit_for_each(state.listings.values(), (halt,))

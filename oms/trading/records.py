@@ -3,15 +3,33 @@ opening of the records and at the end of each day. See docs/records/statements.m
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from itertools import islice
 from typing import Any, Final
 
+from replicated_exchange.oms import wire
 from replicated_exchange.oms.accounts.ledger import AccountState
 from replicated_exchange.oms.accounts.limits import clamped
 from replicated_exchange.oms.accounts.margin_calls import CallReason
 from replicated_exchange.oms.commands import Command, CommandKind, LocateShares, StateOpening
-from replicated_exchange.oms.events import Event, EventKind, Occasion
+from replicated_exchange.oms.events import (
+    AccountsDefined,
+    BalancesStated,
+    Event,
+    EventKind,
+    MandatesEnded,
+    MandatesStarted,
+    MarketMakerSet,
+    Occasion,
+    PenaltyRateSet,
+    SessionsDefined,
+    SettlementCreditSet,
+    SettlementCycleSet,
+    SettlementHolidaysSet,
+    SettlementWeekendSet,
+    StatementEnded,
+)
+from replicated_exchange.oms.events.parts import in_parts
 from replicated_exchange.oms.settlement_dates import (
     DEFAULT_CYCLE,
     DEFAULT_PENALTY_PPM,
@@ -33,6 +51,14 @@ _CALLS_NAMED: Final = 5_000
 _RULE_UNITS: Final = 4
 _FEW_RULES: Final = 8
 """So many rules of clearing fit into any piece."""
+
+
+_OF_ROWS: Final[dict[EventKind, Callable[[int, str, tuple[Any, ...]], wire.Record]]] = {
+    EventKind.ACCOUNTS_DEFINED: AccountsDefined,
+    EventKind.SESSIONS_DEFINED: SessionsDefined,
+    EventKind.MANDATES_STARTED: MandatesStarted,
+    EventKind.MANDATES_ENDED: MandatesEnded,
+}
 
 
 def define_accounts(state: ExchangeState, names: Iterable[str]) -> list[Event]:
@@ -63,7 +89,8 @@ def define_mandates(
 
 def _in_events(state: ExchangeState, kind: EventKind, rows: Sequence[Any]) -> list[Event]:
     starts = range(0, len(rows) if state.rules.explains_balances else 0, ROWS_PER_EVENT)
-    return [(int(kind), "", tuple(rows[at : at + ROWS_PER_EVENT])) for at in starts]
+    parts = (tuple(rows[at : at + ROWS_PER_EVENT]) for at in starts)
+    return [wire.whole(_OF_ROWS[kind](kind, "", part)) for part in parts]
 
 
 def opening_is_due(state: ExchangeState) -> bool:
@@ -88,9 +115,8 @@ def opening_commands(state: ExchangeState, only_if_due: bool) -> list[Command]:
     return [*commands, StateOpening(CommandKind.STATE_OPENING, only_if_due)]
 
 
-def state_opening(state: ExchangeState, command: Command) -> list[Event]:
-    _, only_if_due = command
-    if not state.is_loaded or (only_if_due and not opening_is_due(state)):
+def state_opening(state: ExchangeState, command: StateOpening) -> list[Event]:
+    if not state.is_loaded or (command.only_if_due and not opening_is_due(state)):
         return []
     state.bookings.is_opened = True
     return start_job(state, JobKind.STATE_OPENING, "", (trading_date(state, state.last_time_ns), 0))
@@ -176,9 +202,18 @@ def _state_some(state: ExchangeState, occasion: Occasion, cursor: Cursor, room: 
             return events, (date, done, first + most)
         settlement_cash.end_day(state, date)
         settlement_receivables.end_day(state)
-    facts = int(occasion), date, state.books_before + 1, 0 if ledger is None else done
-    called = (True, _below_their_margin(state)) if state.rules.states_margin_calls else ()
-    return [*events, (int(EventKind.STATEMENT_ENDED), "", *facts, *called)], None
+    ended = StatementEnded(
+        EventKind.STATEMENT_ENDED,
+        "",
+        int(occasion),
+        date,
+        day=state.books_before + 1,
+        accounts=0 if ledger is None else done,
+    )
+    if not state.rules.states_margin_calls:
+        return [*events, wire.trimmed(ended)], None
+    ended = ended._replace(names_calls=True, called=_below_their_margin(state))
+    return [*events, wire.whole(ended)], None
 
 
 def _accounts_to_state(
@@ -212,34 +247,40 @@ def _balances(
     sessions: Iterable[str],
 ) -> list[Event]:
     """`head` has the occasion, the date, the account and its cash."""
-    size, has_moves = ROWS_PER_EVENT, state.partitions.peers and state.rules.states_moved_cash
-    moved = [(clamped(state.partitions.moved(head[2])),)] if has_moves else []
+    _, _, name, _ = head
+    has_moves = state.partitions.peers and state.rules.states_moved_cash
+    moved = (clamped(state.partitions.moved(name)),) if has_moves else ()
     parts = [
-        (*head, max(len(rows) - at - size, 0), tuple(rows[at : at + size]), *moved)
-        for at in range(0, max(len(rows), 1), size)
+        BalancesStated(EventKind.BALANCES_STATED, "", *head, remaining, some, moved)
+        for some, remaining in in_parts(rows, ROWS_PER_EVENT)
     ]
-    events: list[Event] = [(int(EventKind.BALANCES_STATED), "", *part) for part in parts]
-    copy = int(EventKind.BALANCES_REPORTED)
-    return events + [(copy, session, *part) for session in sessions for part in parts]
+    copy = EventKind.BALANCES_REPORTED  # it has the same fields
+    copies = [part._replace(kind=copy, owner=session) for session in sessions for part in parts]
+    return [*map(wire.trimmed, parts + copies)]
 
 
 def rule_events(state: ExchangeState) -> Iterator[Event | None]:
     """The events that give a new ledger the present rules. None stands for a rule that has its
     default, so that a change moves no later rule to an earlier place."""
 
-    def event(is_needed: object, kind: EventKind, *fields: object) -> Event | None:
-        return (int(kind), "", *fields) if is_needed else None
+    def event(is_needed: object, rule: wire.Record) -> Event | None:
+        return wire.whole(rule) if is_needed else None
 
     clearing = state.clearing
     holidays, weekend = (tuple(sorted(days)) for days in clearing.calendar)
-    yield event(holidays, EventKind.SETTLEMENT_HOLIDAYS_SET, holidays, ())
-    yield event(set(weekend) != SATURDAY_AND_SUNDAY, EventKind.SETTLEMENT_WEEKEND_SET, weekend)
+    kind = EventKind.SETTLEMENT_HOLIDAYS_SET
+    yield event(holidays, SettlementHolidaysSet(kind, "", added=holidays, removed=()))
+    kind = EventKind.SETTLEMENT_WEEKEND_SET
+    yield event(set(weekend) != SATURDAY_AND_SUNDAY, SettlementWeekendSet(kind, "", weekend))
     for symbol, cycles in clearing.cycles.items():
         differs = symbol or set(cycles.values()) != {DEFAULT_CYCLE}
-        for row in cycles.items():
-            yield event(differs, EventKind.SETTLEMENT_CYCLE_SET, symbol, *row)
+        for first_date, days in cycles.items():
+            cycle = SettlementCycleSet(EventKind.SETTLEMENT_CYCLE_SET, "", symbol, first_date, days)
+            yield event(differs, cycle)
     for symbol, ppm in clearing.penalty_rates.items():
-        yield event(symbol or ppm != DEFAULT_PENALTY_PPM, EventKind.PENALTY_RATE_SET, symbol, ppm)
+        rate = PenaltyRateSet(EventKind.PENALTY_RATE_SET, "", symbol, ppm)
+        yield event(symbol or ppm != DEFAULT_PENALTY_PPM, rate)
     for name, (credit, is_market_maker, _) in clearing.members.items():
-        yield event(credit, EventKind.SETTLEMENT_CREDIT_SET, name, state.settlement_credit(name))
-        yield event(is_market_maker, EventKind.MARKET_MAKER_SET, name, True)
+        amount = state.settlement_credit(name)
+        yield event(credit, SettlementCreditSet(EventKind.SETTLEMENT_CREDIT_SET, "", name, amount))
+        yield event(is_market_maker, MarketMakerSet(EventKind.MARKET_MAKER_SET, "", name, True))

@@ -7,11 +7,11 @@ The state machine merely returns an order that the gateway has not compared with
 
 from __future__ import annotations
 
-from collections.abc import Sequence
 from typing import Any, Final
 
 from replicated_exchange.matching.types import LIMIT, MARKET
 from replicated_exchange.oms.attribution import RESENT_MEMO
+from replicated_exchange.oms.commands import FullEnterOrder, Leg
 from replicated_exchange.oms.events import Event, EventKind, RejectReason
 from replicated_exchange.oms.events.linked_orders import ListOccasion
 from replicated_exchange.oms.state import repeats
@@ -71,23 +71,32 @@ def repeated(
     state: ExchangeState,
     session: Session,
     msg_seq_num: int,
-    name: str,
-    content: Sequence[Any],
-    memo: bytes,
+    asked: FullEnterOrder | Leg,
 ) -> KeptName | None:
     """The name of an ended day that keeps an order from being entered. It stays free for today.
 
     A web session has no sequence numbers. A gateway that has found no repeat in its journal puts
     the negated time of its last event into `msg_seq_num`.
     """
+    name = asked.cl_ord_id
     kept = state.repeats.find(session.name, name, state.last_time_ns)
     if kept is None or session.last_numbers or session.names.is_text(name):
         return None
     if state.partitions.attempt == Attempt.LAST:  # its own first attempt has used the name
         return None
     if is_of_the_web(session):
-        unknown = EventKind.ORDER_STATUS_REPORTED, session.name, name, ""
-        returned = kept._replace(answer=reports.without_order(*unknown, *content[:2]))
-        return None if -msg_seq_num >= kept.ended_ns else returned
-    is_same = tuple(content[: len(kept.content)]) == kept.content
-    return kept if is_same and memo.startswith(RESENT_MEMO) else None
+        if -msg_seq_num >= kept.ended_ns:
+            return None
+        kind = EventKind.ORDER_STATUS_REPORTED
+        unknown = reports.without_order(kind, session.name, name, "", asked.symbol, asked.side)
+        return kept._replace(answer=unknown)
+    content = (
+        asked.symbol,
+        asked.side,
+        asked.order_type,
+        asked.time_in_force,
+        asked.quantity,
+        asked.price,
+    )
+    is_same = content[: len(kept.content)] == kept.content
+    return kept if is_same and asked.memo.startswith(RESENT_MEMO) else None

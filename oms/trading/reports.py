@@ -1,5 +1,7 @@
 """Builders of events as plain tuples, for events that are frequent or created in several places.
 
+This is the only file that builds the events of orders and books by position.
+
 The NamedTuples of oms.events define the shapes, but they are much slower to build, and each order
 produces several events. These functions give mypy typed arguments, and the tests rebuild every
 event as its NamedTuple, field by field. Constants are plain integers for speed, and because
@@ -12,16 +14,34 @@ from functools import cache
 from typing import Any, Final
 
 from replicated_exchange.matching.types import BUY, SELL
+from replicated_exchange.oms import wire
+from replicated_exchange.oms.commands import (
+    CancelOrder,
+    EnterNumberedOrder,
+    EnterOrder,
+    ReplaceOrder,
+)
 from replicated_exchange.oms.events import (
     BEFORE_TERMS,
+    AuctionCollarSet,
+    CancelRejected,
+    CancelRejectedResponseTo,
     Event,
     EventKind,
+    InstrumentAdded,
+    Liquidity,
+    OrderCanceled,
+    OrderExecutedAway,
+    OrderReplaced,
     OrdStatus,
+    SystemEvent,
     SystemEventCode,
+    TradingAction,
 )
 from replicated_exchange.oms.events.table import EVENT_TYPES
 from replicated_exchange.oms.linked_orders import Link
 from replicated_exchange.oms.state.order_state import LinkedOrder, Order, SpecialOrder, limit_of
+from replicated_exchange.oms.state.routing import Child
 from replicated_exchange.oms.state.trading_state import Listing
 from replicated_exchange.oms.terms import Terms
 from replicated_exchange.oms.trading.risk import Refusal
@@ -35,7 +55,13 @@ _BOOK_ADDED: Final = int(EventKind.BOOK_ADDED)
 _BOOK_REDUCED: Final = int(EventKind.BOOK_REDUCED)
 _BOOK_DELETED: Final = int(EventKind.BOOK_DELETED)
 _BOOK_REPLACED: Final = int(EventKind.BOOK_REPLACED)
+_BOOK_EXECUTED: Final = int(EventKind.BOOK_EXECUTED)
 _STATUS_NEW: Final = int(OrdStatus.NEW)
+_BEFORE_MEMO: Final[dict[int, int]] = {
+    EventKind.ORDER_CANCELED: OrderCanceled._fields.index("memo"),
+    EventKind.ORDER_REPLACED: OrderReplaced._fields.index("memo"),
+    EventKind.CANCEL_REJECTED: CancelRejected._fields.index("memo"),
+}
 
 
 def _order_state(kind: int, order: Order, leaves_qty: int) -> Event:
@@ -136,6 +162,17 @@ def order_executed(
     )
 
 
+def order_executed_away(
+    order: Order, child: Child, exec_id: str, quantity: int, price: int, fee: int, fill_number: int
+) -> Event:
+    """OrderExecutedAway, after Order.record_execution. Such a fill has no match number."""
+    terms, link, *_ = *terms_and_link(order), (), ()
+    trade = quantity, price, 0, int(Liquidity.REMOVED), terms, fee
+    where = child.venue, child.child_id, exec_id
+    event = order_event(EventKind.ORDER_EXECUTED_AWAY, order, *trade, *where, link, fill_number)
+    return wire.trimmed(wire.read(OrderExecutedAway, event))
+
+
 def order_canceled(
     order: Order, canceled_qty: int, reason: int, request: str | None = None
 ) -> Event:
@@ -196,16 +233,101 @@ def terms_and_link(order: Order) -> tuple[Any, ...]:
     return (tuple(order.current_terms()),) if isinstance(order, SpecialOrder) else ()
 
 
-def without_order(kind: int, owner: str, cl_ord_id: str, account: str, *asked: Any) -> Event:
-    """ORDER_FIELDS of an order that does not exist. `asked` is (symbol, side, order type, time in
-    force, quantity, price) as far as the request has them."""
-    fields = (*asked, 0, 0, 0, 0)[:6]
-    return (int(kind), owner, cl_ord_id, 0, account, *fields, 0, 0, 0, int(OrdStatus.REJECTED), 0)
+def without_order(
+    kind: int,
+    owner: str,
+    cl_ord_id: str,
+    account: str,
+    symbol: str,
+    side: int,
+    order_type: int = 0,
+    time_in_force: int = 0,
+    quantity: int = 0,
+    price: int = 0,
+) -> Event:
+    """ORDER_FIELDS of an order that does not exist, as far as the request has them."""
+    asked = symbol, side, order_type, time_in_force, quantity, price
+    return (int(kind), owner, cl_ord_id, 0, account, *asked, 0, 0, 0, int(OrdStatus.REJECTED), 0)
+
+
+def entry_rejected(
+    entry: EnterOrder | EnterNumberedOrder,
+    cl_ord_id: str,
+    account: str,
+    refusal: Refusal,
+    memo: bytes | None,
+) -> Event:
+    """OrderRejected of a new order, with `memo` appended unless that is None."""
+    fields = without_order(
+        EventKind.ORDER_REJECTED,
+        entry.session,
+        cl_ord_id,
+        account,
+        entry.symbol,
+        entry.side,
+        entry.order_type,
+        entry.time_in_force,
+        entry.quantity,
+        entry.price,
+    )
+    fields += reason_fields(refusal)
+    return fields if memo is None else (*fields, memo)
+
+
+def no_order_listed(owner: str, request_id: str, account: str, symbol: str, side: int) -> Event:
+    """The OrderListed that stands for an empty list. It repeats the filters of the query."""
+    nothing = without_order(EventKind.ORDER_LISTED, owner, "", account, symbol, side)
+    return (*nothing, request_id, 0, 0)
+
+
+def cancel_rejected(
+    owner: str,
+    cl_ord_id: str,
+    orig_cl_ord_id: str,
+    order: Order | None,
+    response_to: CancelRejectedResponseTo,
+    refusal: Refusal,
+    *,
+    symbol: str = "",
+    ord_status: int = OrdStatus.REJECTED,
+) -> CancelRejected:
+    """CancelRejected without a memo. `symbol` and `ord_status` count only if there is no order."""
+    reason, found, limit = reason_fields(refusal)
+    return CancelRejected(
+        EventKind.CANCEL_REJECTED,
+        owner,
+        cl_ord_id,
+        orig_cl_ord_id,
+        order_id=0 if order is None else order.order_id,
+        account="" if order is None else order.account,
+        symbol=symbol if order is None else order.symbol,
+        ord_status=int(ord_status) if order is None else order.ord_status,
+        response_to=int(response_to),
+        reason=reason,
+        found=found,
+        limit=limit,
+    )
 
 
 def reason_fields(refusal: Refusal) -> tuple[int, int | str, int | str]:
     reason, found, limit = refusal
     return int(reason), found, limit
+
+
+def with_memo(events: list[Event], request: CancelOrder | ReplaceOrder, memo: bytes) -> list[Event]:
+    """Put the memo of a cancel or a replace into its answer."""
+    for at, event in enumerate(events if memo else ()):
+        if event[0] in _BEFORE_MEMO and event[1:3] == (request.session, request.cl_ord_id):
+            place = _BEFORE_MEMO[event[0]]
+            empty = ((),) * (place - len(event))
+            events[at] = (*event[:place], *empty, memo, *event[place + 1 :])
+            break
+    return events
+
+
+def with_prevented(event: Event, prevented: tuple[int, ...]) -> Event:
+    """Append the field `prevented` to an OrderCanceled or OrderReduced without optional fields."""
+    return (*event, prevented)
 
 
 def with_end(event: Event, order: Order, memo: bytes | None) -> Event:
@@ -280,9 +402,23 @@ def book_replaced(order: Order, stock_locate: int, original_number: int) -> Even
     return (_BOOK_REPLACED, "", stock_locate, original_number, reference, quantity, order.price)
 
 
+def book_executed(
+    order: Order, stock_locate: int, quantity: int, price: int, match_number: int
+) -> Event:
+    reference = order.order_reference_number
+    return (_BOOK_EXECUTED, "", stock_locate, reference, quantity, price, match_number)
+
+
 def trading_action(listing: Listing) -> Event:
-    state = listing.trading_state, listing.trading_reason
-    return (int(EventKind.TRADING_ACTION), "", listing.symbol, listing.stock_locate, *state)
+    action = TradingAction(
+        EventKind.TRADING_ACTION,
+        "",
+        listing.symbol,
+        listing.stock_locate,
+        listing.trading_state,
+        listing.trading_reason,
+    )
+    return wire.whole(action)
 
 
 def instrument_event(kind: EventKind, listing: Listing, *more: Any) -> Event:
@@ -292,14 +428,32 @@ def instrument_event(kind: EventKind, listing: Listing, *more: Any) -> Event:
 
 def auction_collar(listing: Listing) -> Event:
     """AuctionCollarSet: the price range of the next auction."""
-    fields = listing.auction_reference, *listing.auction_collar, listing.extensions
-    return instrument_event(EventKind.AUCTION_COLLAR_SET, listing, *fields)
+    lowest_price, highest_price = listing.auction_collar
+    collar = AuctionCollarSet(
+        EventKind.AUCTION_COLLAR_SET,
+        "",
+        listing.stock_locate,
+        listing.symbol,
+        reference_price=listing.auction_reference,
+        lowest_price=lowest_price,
+        highest_price=highest_price,
+        extension=listing.extensions,
+    )
+    return wire.whole(collar)
 
 
 def instrument_added(listing: Listing) -> Event:
-    rules = listing.lot_size, listing.tick_size, listing.instrument.reference_price
-    return (int(EventKind.INSTRUMENT_ADDED), "", listing.symbol, listing.stock_locate, *rules)
+    added = InstrumentAdded(
+        EventKind.INSTRUMENT_ADDED,
+        "",
+        listing.symbol,
+        listing.stock_locate,
+        listing.lot_size,
+        listing.tick_size,
+        listing.instrument.reference_price,
+    )
+    return wire.whole(added)
 
 
 def system_event(code: SystemEventCode) -> Event:
-    return (int(EventKind.SYSTEM_EVENT), "", int(code))
+    return wire.whole(SystemEvent(EventKind.SYSTEM_EVENT, "", int(code)))

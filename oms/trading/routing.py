@@ -21,13 +21,16 @@ from replicated_exchange.matching.types import (
     TimeInForce,
     is_within,
 )
+from replicated_exchange.oms import wire
 from replicated_exchange.oms.accounts.fee_rates import MILLION, ONE, Rate, rounded_fee
 from replicated_exchange.oms.events import (
     CancelReason,
     CancelRejectedResponseTo,
+    ChildRecalled,
     Event,
     EventKind,
     Liquidity,
+    OrderRouted,
     RejectReason,
 )
 from replicated_exchange.oms.events.routing import OF_THE_ROUTER
@@ -295,15 +298,27 @@ def send_child(
     routing, (venue, price, shares) = state.routing, offer
     quantity = min(free_qty, shares or free_qty) // listing.lot_size * listing.lot_size or free_qty
     child_id, symbol, side = state.take_order_number(), listing.symbol, order.side
-    whose, asked = (order.owner, order.order_id), (symbol, side, quantity, price)
+    asked = symbol, side, quantity, price
     when = state.last_time_ns, (venue.fee.per_share, venue.fee.per_value)
     routing.add(Child(child_id, venue.name, order.owner, order.order_id, *(asked + when)))
     parent = routing.parents.setdefault(order.order_id, Parent())
     parent.children.append(child_id)
     parent.sent += 1
     venue.quotes[symbol] = venue.quotes[symbol].with_shares(side, price, max(shares - quantity, 0))
-    head = int(EventKind.ORDER_ROUTED), OF_THE_ROUTER, child_id, venue.name
-    return [(*head, *whose, order.account, *asked)]
+    routed = OrderRouted(
+        EventKind.ORDER_ROUTED,
+        OF_THE_ROUTER,
+        child_id,
+        venue.name,
+        session=order.owner,
+        order_id=order.order_id,
+        account=order.account,
+        symbol=symbol,
+        side=side,
+        quantity=quantity,
+        price=price,
+    )
+    return [wire.whole(routed)]
 
 
 def beside_children(
@@ -346,17 +361,15 @@ def cancel_later(
     pending = reports.order_event(
         EventKind.CANCEL_PENDING, order, parent.cancel_request, parent.cancel_reason
     )
-    recalled = int(EventKind.CHILD_RECALLED), OF_THE_ROUTER
     children = [routing.children[each] for each in parent.children] if is_first else []
     if is_liquidation(order) and reason in _OF_THE_CLIENT:
         children = []  # or a stream of cancels could keep the account from being liquidated
-    return [
-        (*pending, *reports.terms_and_link(order)),
-        *((*recalled, child.child_id, child.venue) for child in children),
-    ]
+    kind = EventKind.CHILD_RECALLED
+    recalls = (ChildRecalled(kind, OF_THE_ROUTER, each.child_id, each.venue) for each in children)
+    return [(*pending, *reports.terms_and_link(order)), *map(wire.whole, recalls)]
 
 
 def cancel_rejected(order: Order, request: str, refusal: Refusal) -> Event:
-    head = int(EventKind.CANCEL_REJECTED), order.owner, request, order.cl_ord_id
-    known = order.order_id, order.account, order.symbol, order.ord_status
-    return (*head, *known, int(CancelRejectedResponseTo.CANCEL), *reports.reason_fields(refusal))
+    to = CancelRejectedResponseTo.CANCEL
+    answer = reports.cancel_rejected(order.owner, request, order.cl_ord_id, order, to, refusal)
+    return wire.trimmed(answer)

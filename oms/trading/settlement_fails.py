@@ -6,10 +6,11 @@ from __future__ import annotations
 from typing import Final
 
 from replicated_exchange.matching.types import BUY
+from replicated_exchange.oms import wire
 from replicated_exchange.oms.accounts.ledger import AccountState
 from replicated_exchange.oms.accounts.limits import HIGHEST_VALUE
-from replicated_exchange.oms.commands import Command
-from replicated_exchange.oms.events import Event, EventKind, RejectReason
+from replicated_exchange.oms.commands import StateFails
+from replicated_exchange.oms.events import Event, EventKind, FailsStated, RejectReason
 from replicated_exchange.oms.events.clearing import OF_THE_LEDGER
 from replicated_exchange.oms.settlement_dates import date_text, is_date
 from replicated_exchange.oms.state.clearing import Fail
@@ -23,13 +24,14 @@ FAILS_TOGETHER: Final = 5_000
 _ROWS_PER_EVENT: Final = 200
 
 
-def state_fails(state: ExchangeState, command: Command) -> list[Event]:
+def state_fails(state: ExchangeState, command: StateFails) -> list[Event]:
     """Replace the fails of a range of accounts. A statement that is older than the last one has no
     effect, and neither has an invalid row."""
-    _, session, event_seq, first, end, rows = command
+    event_seq = command.event_seq
+    first, end = command.first_account, command.end_account
     clearing, ledger = state.clearing, state.ledger
     is_outdated = event_seq < clearing.progress.stated_seq
-    if session != OF_THE_LEDGER or ledger is None or is_outdated:
+    if command.session != OF_THE_LEDGER or ledger is None or is_outdated:
         return []
 
     def is_in_range(name: str) -> bool:
@@ -38,7 +40,7 @@ def state_fails(state: ExchangeState, command: Command) -> list[Event]:
     found: dict[str, dict[str, Fail]] = {name: {} for name in filter(is_in_range, clearing.fails)}
     for name in [*filter(is_in_range, clearing.absent_shares)]:
         del clearing.absent_shares[name]
-    for name, symbol, value, lacking, date, absent in rows[:FAILS_TOGETHER]:
+    for name, symbol, value, lacking, date, absent in command.fails[:FAILS_TOGETHER]:
         is_valid = all(0 <= each <= HIGHEST_VALUE for each in (value, lacking, absent))
         is_known = name in ledger.accounts and symbol in ledger.securities
         if not (is_valid and is_known and (is_date(date) or not lacking)):
@@ -81,7 +83,7 @@ def _put(
 
 def _events(rows: list[tuple[str, str, int, int]]) -> list[Event]:
     return [
-        (int(EventKind.FAILS_STATED), "", tuple(rows[at : at + _ROWS_PER_EVENT]))
+        wire.whole(FailsStated(EventKind.FAILS_STATED, "", tuple(rows[at : at + _ROWS_PER_EVENT])))
         for at in range(0, len(rows), _ROWS_PER_EVENT)
     ]
 

@@ -19,7 +19,7 @@ from replicated_exchange.oms.accounts.corporate_action_entitlements import (
 )
 from replicated_exchange.oms.accounts.ledger import AccountState, Position
 from replicated_exchange.oms.accounts.limits import clamped
-from replicated_exchange.oms.commands import Command
+from replicated_exchange.oms.commands import StateReceivables
 from replicated_exchange.oms.events import BookingReason, Event
 from replicated_exchange.oms.events.clearing import OF_THE_LEDGER, is_from_outside
 from replicated_exchange.oms.settlement_dates import MOST_DAYS_AHEAD, plus_days
@@ -307,12 +307,13 @@ def _convert(amounts: Amounts, terms: ActionTerms, price: int) -> int:
 # --- the ledger -----------------------------------------------------------------------------------
 
 
-def state_receivables(state: ExchangeState, command: Command) -> list[Event]:
+def state_receivables(state: ExchangeState, command: StateReceivables) -> list[Event]:
     """Replace the open items of a range of accounts; the last range confirms. A statement has no
     effect if the ledger had yet to read an event that needs its confirmation, if a later one was
     taken, or if a restore has lost its event."""
-    _, session, event_seq, first, end, rows = command
-    if session != OF_THE_LEDGER or state.ledger is None:
+    event_seq = command.event_seq
+    first, end = command.first_account, command.end_account
+    if command.session != OF_THE_LEDGER or state.ledger is None:
         return []
     if state.receivables.ledger_runs is None:
         state.receivables.ledger_runs = True
@@ -328,7 +329,7 @@ def state_receivables(state: ExchangeState, command: Command) -> list[Event]:
         receivables.stated.pop(name, None)
     sweep = state.ledger.sweep
     is_converting = state.work.has(JobKind.APPLY_ACTION, state.tasks.adjusted)
-    for name, symbol, asset, amount in rows:
+    for name, symbol, asset, amount in command.rows:
         if name in accounts:
             receivables.stated.setdefault(name, {})[STATED, symbol, asset] = amount
             if is_converting and sweep is not None and accounts[name].number >= sweep.next_account:

@@ -12,7 +12,8 @@ from itertools import islice
 from typing import Final
 
 from replicated_exchange.matching.types import BUY, SELL
-from replicated_exchange.oms.events import Event, EventKind, SystemEventCode
+from replicated_exchange.oms import wire
+from replicated_exchange.oms.events import Event, EventKind, SystemEventCode, TradingDayStarted
 from replicated_exchange.oms.state.customers_idle import ledger_of_customers, let_rest
 from replicated_exchange.oms.state.exchange_state import ExchangeState
 from replicated_exchange.oms.state.work import OF_A_TASK, JobKind
@@ -86,7 +87,8 @@ def _begin_day(turn: StageRun) -> Stages:
     begin_books(state)
     if turn.is_whole:
         turn.events += _announcements(state)
-    turn.events += [(int(EventKind.TRADING_DAY_STARTED), name) for name in state.sessions]
+    kind = EventKind.TRADING_DAY_STARTED
+    turn.events += [wire.whole(TradingDayStarted(kind, name)) for name in state.sessions]
     turn.spend(len(state.sessions))
     return () if turn.is_whole else (stage(StageKind.ANNOUNCE_DAY, 0),)
 

@@ -13,10 +13,11 @@ from sample_commands import SAMPLES, open_exchange, spoiled
 from replicated_exchange.oms import commands as command_module
 from replicated_exchange.oms.commands import CommandKind
 from replicated_exchange.oms.events import EventKind, OrdStatus, RejectReason
+from replicated_exchange.oms.handler_table import HANDLERS
 from replicated_exchange.oms.state import sessions
 from replicated_exchange.oms.state.snapshots import snapshot
 from replicated_exchange.oms.state.snapshots.snapshot import SNAPSHOT_VERSION
-from replicated_exchange.oms.state_machine import HANDLERS, ExchangeStateMachine
+from replicated_exchange.oms.state_machine import ExchangeStateMachine
 from replicated_exchange.oms.version import RULES
 
 

@@ -5,7 +5,7 @@ import sys
 
 from replicated_exchange.marketdata.publisher import ItchPublisher
 from replicated_exchange.native.events import unpack
-from replicated_exchange.oms import state_machine
+from replicated_exchange.oms import packed_entries
 from replicated_exchange.oms.dispatch import Dispatcher
 
 UNLUCKY = 667
@@ -34,14 +34,14 @@ def in_the_core(patch):
 
 
 def _before_the_core(patch, check):
-    bounds = state_machine.core_bounds
+    bounds = packed_entries.core_bounds
 
     def checked(state):
         for command in unpack(sys._getframe(1).f_locals["commands"]):
             check(command)
         return bounds(state)
 
-    patch(state_machine, "core_bounds", checked)
+    patch(packed_entries, "core_bounds", checked)
 
 
 def in_the_publisher(patch, fails=lambda event: not event[1] and is_unlucky(event)):

@@ -173,13 +173,19 @@ class Changes:
         """Append an order event, with the terms that every report of the order carries."""
         self.events.append(reports.with_lasting_terms(event, order, self.state.rules))
 
-    def report_fill(self, order: Order, leaves_qty: int, *trade: int) -> None:
-        """Charge one side of a trade and report it. `trade` is quantity, price, match number and
-        Liquidity."""
-        executed = reports.order_executed(order, leaves_qty, *trade)
-        self.events.append(
-            charged(reports.with_lasting_terms(executed, order, self.state.rules), order)
-        )
+    def report_fill(
+        self,
+        order: Order,
+        leaves_qty: int,
+        quantity: int,
+        price: int,
+        match_number: int,
+        liquidity: int,
+    ) -> None:
+        """Charge one side of a trade and report it."""
+        event = reports.order_executed(order, leaves_qty, quantity, price, match_number, liquidity)
+        event = reports.with_lasting_terms(event, order, self.state.rules)
+        self.events.append(charged(event, order, quantity, price, liquidity))
 
     def report_refresh(self, order: SpecialOrder) -> None:
         self.report(reports.order_event(_RESTATED, order, order.shown_qty), order)

@@ -18,15 +18,15 @@ from replicated_exchange.play.members import Wishes
 ANOTHER_STATE = """
 import sys
 if " node --id 3 " in " ".join(sys.orig_argv):
-    from replicated_exchange.oms.state_machine import ExchangeStateMachine
+    from replicated_exchange.oms.entries import EntryRunner
 
-    set_time = ExchangeStateMachine._set_time
+    set_time = EntryRunner.set_time
 
     def with_another_seed(self, now_ns):
         self.state.random_state |= 0xFFFFFFFF
         set_time(self, now_ns)
 
-    ExchangeStateMachine._set_time = with_another_seed
+    EntryRunner.set_time = with_another_seed
 """
 
 

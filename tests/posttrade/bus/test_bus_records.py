@@ -27,6 +27,7 @@ from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.exposure import findings
 from replicated_exchange.exchange.config.file import parse
 from replicated_exchange.oms import events as e
+from replicated_exchange.oms.commands import QueryBook
 from replicated_exchange.oms.events import EventKind
 from replicated_exchange.oms.events.table import Category, kinds_of
 from replicated_exchange.oms.handlers.queries import query_book
@@ -137,7 +138,7 @@ def test_the_ticks_rebuild_the_displayed_books(number):
         levels[symbol, side == "buy", Decimal(price) * 10_000] += quantity
     expected, session = Counter(), next(iter(machine.state.sessions))
     for symbol in machine.state.listings:
-        (book,) = query_book(machine.state, (0, session, 0, "r", symbol, 0))
+        (book,) = query_book(machine.state, QueryBook(0, session, 0, "r", symbol, 0))
         for is_buy, side in ((True, book[6]), (False, book[7])):
             expected.update({(symbol, is_buy, price): shares for price, shares, _ in side})
     assert +levels == expected
