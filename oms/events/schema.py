@@ -56,7 +56,7 @@ EventSchema = TypedDict(
         "description": str,
         "x-category": str,
         "type": str,
-        "properties": dict[str, Mapping[str, object]],
+        "properties": dict[str, object],
         "required": list[str],
     },
 )
@@ -121,7 +121,7 @@ def json_schema() -> dict[str, object]:
 def schema_of(row: EventType) -> EventSchema:
     """The schema of one type of event."""
     hints = get_type_hints(row.tuple_class)
-    properties: dict[str, Mapping[str, object]] = {"type": {"const": row.name}} | {
+    properties: dict[str, object] = {"type": {"const": row.name}} | {
         name: _OBJECTS.get(name) or _schema_of_type(hints[name])
         for name in row.tuple_class._fields[1:]
     }

@@ -42,10 +42,19 @@ from replicated_exchange.oms.handlers.replaces import (
     replace_open_order,
     terms_that_change,
 )
+from replicated_exchange.oms.named_tuples import values_before
 from replicated_exchange.oms.state.exchange_state import ExchangeState
 from replicated_exchange.oms.state.names import NAMES_NO_ORDER, number_name
 from replicated_exchange.oms.state.order_state import Order, SpecialOrder, terms_of
-from replicated_exchange.oms.terms import KEPT, Change, Instruction, Terms, change_terms, said_in
+from replicated_exchange.oms.terms import (
+    KEPT,
+    NO_TERMS,
+    Change,
+    Instruction,
+    Terms,
+    change_terms,
+    said_in,
+)
 from replicated_exchange.oms.trading.account_checks import refusal_of_session
 from replicated_exchange.oms.trading.cancels import cancel_open_order
 from replicated_exchange.oms.trading.risk import is_special_kind
@@ -55,7 +64,7 @@ from replicated_exchange.oms.trading.turn_rules import only_reduces
 
 _SIDE: Final = len(Terms._fields)
 """Index of the side, which follows the terms."""
-_DISPLAYED: Final = Terms._fields.index("instructions") * (None,) + (
+_DISPLAYED: Final = len(values_before(NO_TERMS, "instructions")) * (None,) + (
     int(Instruction.POST_ONLY | Instruction.ALL_OR_NONE) << KEPT,
 )
 _SAID_FOR_PEGS: Final = (MARKET, LIMIT, PEGGED)
