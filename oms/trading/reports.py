@@ -421,11 +421,6 @@ def trading_action(listing: Listing) -> Event:
     return wire.whole(action)
 
 
-def instrument_event(kind: EventKind, listing: Listing, *more: Any) -> Event:
-    """A market event that starts with the instrument's stock_locate and symbol."""
-    return (int(kind), "", listing.stock_locate, listing.symbol, *more)
-
-
 def auction_collar(listing: Listing) -> Event:
     """AuctionCollarSet: the price range of the next auction."""
     lowest_price, highest_price = listing.auction_collar
