@@ -17,7 +17,7 @@ from functools import cache
 from typing import Any, Final, Protocol, TypeVar
 
 from replicated_exchange.oms import commands
-from replicated_exchange.oms.commands import Command, CommandKind
+from replicated_exchange.oms.commands.kinds import Command, CommandKind
 
 
 class Record(Protocol):
@@ -45,15 +45,24 @@ _Record = TypeVar("_Record", bound=Record)
 _Value = TypeVar("_Value")
 
 
-def _class_of(kind: CommandKind) -> Any:
-    """A class has the name of its kind, as EnterOrder has for ENTER_ORDER. If the command has
-    optional fields, FullEnterOrder adds them, because users rely on the length of EnterOrder."""
-    documented = getattr(commands, kind.name.title().replace("_", ""))
-    return getattr(commands, f"Full{documented.__name__}", documented)
+class _CommandClasses(dict[int, Any]):
+    """Finds a class when it is first needed. Programs that only read events import this file too,
+    and would start 50 ms later if it loaded all commands."""
+
+    def __missing__(self, kind: int) -> Any:
+        """A class has the name of its kind, as EnterOrder has for ENTER_ORDER. FullEnterOrder adds
+        the optional fields, because users rely on the length of EnterOrder."""
+        try:
+            name = CommandKind(kind).name.title().replace("_", "")
+        except ValueError:
+            raise KeyError(kind) from None
+        documented = getattr(commands, name)
+        self[kind] = getattr(commands, f"Full{documented.__name__}", documented)
+        return self[kind]
 
 
-COMMAND_CLASSES: Final[dict[int, Any]] = {int(kind): _class_of(kind) for kind in CommandKind}
-"""By kind: the class that has all fields of the command."""
+COMMAND_CLASSES: Final = _CommandClasses()
+"""Index it with a kind for the class that has all fields of that command."""
 
 
 def read(record_class: Callable[..., _Record], plain: tuple[object, ...]) -> _Record:
@@ -64,11 +73,10 @@ def read(record_class: Callable[..., _Record], plain: tuple[object, ...]) -> _Re
 def read_command(command: Command) -> Record:
     """Return a command as the record of its kind; optional fields get their defaults. Raises
     ValueError for an unknown kind or a wrong number of fields."""
-    command_class = COMMAND_CLASSES.get(command[0])
-    if command_class is None:
-        raise ValueError(f"no command has the kind {command[0]}: {command!r}")
     try:
-        record: Record = command_class(*command)
+        record: Record = COMMAND_CLASSES[command[0]](*command)
+    except KeyError:
+        raise ValueError(f"no command has the kind {command[0]}: {command!r}") from None
     except TypeError:
         name = CommandKind(command[0]).name
         raise ValueError(f"{name} cannot have {len(command)} fields: {command!r}") from None
@@ -83,9 +91,9 @@ def optional_fields(record_class: Any) -> Mapping[str, object]:
     full class adds: the defaults of a documented class only help its callers, and are always sent.
     """
     defaults: dict[str, object] = record_class._field_defaults
-    documented = getattr(commands, record_class.__name__.removeprefix("Full"), None)
-    if documented is None or not issubclass(record_class, documented):
+    if not record_class.__module__.startswith(commands.__name__):
         return defaults
+    documented = getattr(commands, record_class.__name__.removeprefix("Full"))
     return {name: value for name, value in defaults.items() if name not in documented._fields}
 
 
