@@ -18,6 +18,7 @@ from replicated_exchange.cluster.applier import Applier, CommandKeeper
 from replicated_exchange.cluster.consensus.epochs import Site
 from replicated_exchange.cluster.consensus.founding import Founding
 from replicated_exchange.cluster.consensus.member import Consensus
+from replicated_exchange.cluster.errors import NOT_LEADING
 from replicated_exchange.cluster.gaps import Gaps
 from replicated_exchange.cluster.interface import EventSink, LeaderTask, NodeRole
 from replicated_exchange.cluster.leader.leadership import Clients, Leadership
@@ -355,7 +356,7 @@ class NodeCore:
     def restate(self) -> None:
         """Let the service repeat its state for a reader that has missed events."""
         if not self.is_ready:
-            raise ValueError(f"node {self.node_id} is not the leader: try again")
+            raise ValueError(f"node {self.node_id} {NOT_LEADING}: try again")
         self.submit_own(*self.service.restating_commands())
 
     # --- the log ---

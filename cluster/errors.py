@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import errno
+import os
 from collections.abc import Iterable
 from typing import Final
 
-from replicated_exchange.cluster.codec import Refusal
+from replicated_exchange.cluster.codec import NO_HASH, NO_ROOM, Refusal
 
+NOT_LEADING: Final = "is not the leader"
 NOT_LISTENING: Final = "nothing listens at this address"
 NO_NODE_ANSWERS: Final = "no node answers: is the exchange up?"
 RUNBOOK: Final = "docs/operate/runbooks.md, A command stops all nodes"
@@ -23,6 +26,18 @@ class InvalidCommand(Unreachable):
 
 class NoQuorum(Exception):
     """Nodes answer, but there is no leader that can commit."""
+
+
+class NotLeading(ValueError):
+    """A node has refused a query that only the leader answers. Ask the new leader."""
+
+
+class NoHash(ValueError):
+    """A node has no state hash at a mark."""
+
+
+class NoRoom(ValueError):
+    """A node's disk has no room for a snapshot."""
 
 
 class ClientRefused(Exception):
@@ -51,3 +66,15 @@ def no_node_answers(problems: Iterable[object]) -> str:
     if all(text.endswith(NOT_LISTENING) for text in texts):
         return NO_NODE_ANSWERS
     return f"{NO_NODE_ANSWERS} {'; '.join(texts)}"
+
+
+def refused_query(sentence: str) -> ValueError:
+    """The nodes of all releases refuse a query with a sentence alone. Only this function reads it,
+    so that callers decide by the class of the error."""
+    if NOT_LEADING in sentence:
+        return NotLeading(sentence)
+    if NO_HASH in sentence:
+        return NoHash(sentence)
+    if NO_ROOM in sentence or os.strerror(errno.ENOSPC) in sentence:
+        return NoRoom(sentence)
+    return ValueError(sentence)

@@ -23,6 +23,7 @@ from replicated_exchange.cluster.codec import (
     pack_commands,
 )
 from replicated_exchange.cluster.consensus.member import Consensus
+from replicated_exchange.cluster.errors import NOT_LEADING
 from replicated_exchange.cluster.interface import AppliedBatch, LeaderTask
 from replicated_exchange.cluster.leader.pace import Pace
 from replicated_exchange.cluster.leader.sequencer import Sequencer
@@ -173,7 +174,7 @@ class Leadership:
         `recorded` are operator, reason and certificate. Raises ValueError with the reason."""
         node_id, connected = self.settings.node_id, self.raft.links.connected
         if not self.raft.is_ready:
-            raise ValueError(f"node {node_id} is not the leader: repeat the command")
+            raise ValueError(f"node {node_id} {NOT_LEADING}: repeat the command")
         if command := self._upgrades.finish(rules, node_id, connected, *recorded):
             logger.info("all nodes know rules %d: finishing the upgrade", rules)
             self.submit_own(command)
@@ -407,7 +408,7 @@ class Leadership:
         lead within a second, this node continues. Raises ValueError with the reason."""
         if not self.raft.is_ready:
             node_id, leader_id = self.settings.node_id, self.raft.leader_id
-            raise ValueError(f"node {node_id} is not the leader; node {leader_id} is")
+            raise ValueError(f"node {node_id} {NOT_LEADING}; node {leader_id} is")
         if to == self.settings.node_id:
             raise ValueError(f"node {to} is already the leader")
         target, connected = self._best_peer() if to is None else to, self.raft.network.connected

@@ -9,10 +9,10 @@ from collections.abc import Collection, Mapping, Sequence
 from typing import Any, Final, Protocol
 
 from replicated_exchange.cluster.consensus.member import Consensus
+from replicated_exchange.cluster.errors import NOT_LEADING
 from replicated_exchange.cluster.leader.leadership import Leadership
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.members.membership import (
-    NOT_LEADING,
     Membership,
     NodesAnswer,
     change_command,

@@ -17,8 +17,6 @@ from replicated_exchange.cluster.machine.address import Address
 from replicated_exchange.cluster.members.identity import listed
 from replicated_exchange.cluster.service import Command
 
-NOT_LEADING: Final = "is not the leader"
-"""The refusal of a change by a node that cannot make it."""
 _RELEASED_FIELDS: Final = 13
 """Programs of rules 5 refuse a membership with more fields."""
 

@@ -9,7 +9,7 @@ from typing import Any, Final, Protocol, TypeAlias
 
 from replicated_exchange.cluster import codec
 from replicated_exchange.cluster.codec import CodecError, FrameKind
-from replicated_exchange.cluster.errors import Unreachable
+from replicated_exchange.cluster.errors import Unreachable, refused_query
 from replicated_exchange.cluster.network.resolver import Resolver
 from replicated_exchange.cluster.network.tcp import TcpConnection
 from replicated_exchange.cluster.server.failures import report_failure
@@ -79,7 +79,7 @@ class Links:
             return Unreachable(f"{name_of(target)}: {why}")
         if self._idle.setdefault(target, link) is not link:
             link.abort()  # another question has run beside this one
-        return ValueError(f"{name_of(target)}: {value}") if facts is None else facts
+        return refused_query(f"{name_of(target)}: {value}") if facts is None else facts
 
     async def _connect(self, link: _Link, target: int) -> None:
         options = dial_options(self._tls, target)

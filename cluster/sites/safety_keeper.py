@@ -11,10 +11,10 @@ from typing import Final, NamedTuple, Protocol
 
 from replicated_exchange.cluster.codec import ClientFrame, encode_batch, pack_commands
 from replicated_exchange.cluster.core import NodeCore
+from replicated_exchange.cluster.errors import NOT_LEADING
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.members.identity import listed
 from replicated_exchange.cluster.members.membership import (
-    NOT_LEADING,
     Member,
     Membership,
     Safety,

@@ -8,8 +8,6 @@ raises Unreachable; a call with the addresses of all nodes also raises NoQuorum.
 from __future__ import annotations
 
 import asyncio
-import errno
-import os
 from collections import Counter
 from collections.abc import Callable, Iterable
 from contextlib import suppress
@@ -26,13 +24,17 @@ from replicated_exchange.cluster.client import (
 )
 from replicated_exchange.cluster.codec import (
     MARK_STATE,
-    NO_HASH,
-    NO_ROOM,
     OPERATE,
     CodecError,
     Refusal,
 )
-from replicated_exchange.cluster.errors import InvalidCommand, no_node_answers
+from replicated_exchange.cluster.errors import (
+    InvalidCommand,
+    NoHash,
+    NoRoom,
+    no_node_answers,
+    refused_query,
+)
 from replicated_exchange.cluster.errors import NoQuorum as NoQuorum  # noqa: PLC0414
 from replicated_exchange.cluster.errors import Unreachable as Unreachable  # noqa: PLC0414
 from replicated_exchange.cluster.gaps import Gap
@@ -100,7 +102,7 @@ async def query(
         why = "no answer" if isinstance(error, TimeoutError) else reason(error)
         raise Unreachable(f"node at {address}: {why}") from error
     if not is_answered:
-        raise ValueError(str(value))
+        raise refused_query(str(value))
     return value
 
 
@@ -415,7 +417,7 @@ async def take_snapshot(address: Address, node_id: int, *, tls: Tls = None) -> S
         while system.monotonic() < deadline_s:
             facts = await status(address, node_id=node_id, tls=tls)
             if facts["snapshots_failed"] > before["snapshots_failed"]:
-                raise ValueError(facts["snapshot_problem"])
+                raise refused_query(str(facts["snapshot_problem"]))
             if is_there or facts["snapshots_taken"] > before["snapshots_taken"]:
                 # The release of the node decides which of these keys there are.
                 taken = {name: one for name, one in facts.items() if name.startswith("snapshot_")}
@@ -423,10 +425,8 @@ async def take_snapshot(address: Address, node_id: int, *, tls: Tls = None) -> S
             await asyncio.tasks.sleep(0.05)
     except Unreachable as error:
         raise CommonCause(f"it stopped while taking a snapshot; see its log ({error})") from error
-    except ValueError as error:
-        if any(words in str(error) for words in (NO_ROOM, os.strerror(errno.ENOSPC))):
-            raise CommonCause(str(error)) from error
-        raise
+    except NoRoom as error:
+        raise CommonCause(str(error)) from error
     raise ValueError(f"node {node_id} is still busy with its snapshot after {_SNAPSHOT_S:g} s")
 
 
@@ -506,7 +506,7 @@ async def _hash_at(
             if mark is not None or is_over:
                 return None if mark is None else (mark[0], mark[2])
             await asyncio.tasks.sleep(0.02)
-    except Unreachable:
+    except NoHash:
+        return _PASSED_OVER
+    except (Unreachable, ValueError):
         return None
-    except ValueError as error:
-        return _PASSED_OVER if NO_HASH in str(error) else None

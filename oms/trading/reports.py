@@ -15,12 +15,8 @@ from typing import Any, Final
 
 from replicated_exchange.matching.types import BUY, SELL
 from replicated_exchange.oms import wire
-from replicated_exchange.oms.commands import (
-    CancelOrder,
-    EnterNumberedOrder,
-    EnterOrder,
-    ReplaceOrder,
-)
+from replicated_exchange.oms.commands.numbered_orders import EnterNumberedOrder
+from replicated_exchange.oms.commands.orders import CancelOrder, EnterOrder, ReplaceOrder
 from replicated_exchange.oms.events import (
     BEFORE_TERMS,
     AuctionCollarSet,

@@ -11,9 +11,9 @@ from typing import Any, Final
 
 import click
 
+from replicated_exchange.cluster.errors import NotLeading
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.members.membership import (
-    NOT_LEADING,
     Member,
     Membership,
     NodesAnswer,
@@ -287,10 +287,7 @@ async def _ask(addresses: admin.Addresses, *request: Any, tls: admin.Tls) -> Any
         leader = await admin.find_leader(addresses, tls, wait_s=_RECORD_S)
         try:
             return await admin.query(addresses[leader], "node", asked, node_id=leader, tls=tls)
-        except (ValueError, admin.Unreachable) as error:
-            is_lasting = isinstance(error, ValueError) and NOT_LEADING not in str(error)
-            if is_lasting:
-                raise
+        except (NotLeading, admin.Unreachable) as error:
             if system.monotonic() > deadline_s:
                 raise admin.Unreachable(str(error)) from error
         await asyncio.tasks.sleep(_POLL_S)

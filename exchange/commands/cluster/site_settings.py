@@ -10,9 +10,9 @@ from typing import Final, NamedTuple
 
 import click
 
-from replicated_exchange.cluster.errors import no_node_answers
+from replicated_exchange.cluster.errors import NotLeading, no_node_answers
 from replicated_exchange.cluster.machine import system
-from replicated_exchange.cluster.members.membership import NOT_LEADING, Safety
+from replicated_exchange.cluster.members.membership import Safety
 from replicated_exchange.cluster.settings import Address, WaitForDisk
 from replicated_exchange.cluster.sites import safety
 from replicated_exchange.cluster.sites.fence import FORMER_WITNESS, WITNESS
@@ -232,7 +232,7 @@ async def _change(config: Config, question: SetSafety, seen: _Seen) -> _Seen:
         if leaders:
             leader = leaders[max(leaders)]
             answer = (await _ask(config, {leader: addresses[leader]}, question))[leader]
-            if isinstance(answer, ValueError) and NOT_LEADING not in str(answer):
+            if isinstance(answer, ValueError) and not isinstance(answer, NotLeading):
                 raise Failed(f"{answer}. {_MAY_GO_ON.capitalize() if is_accepted else _UNCHANGED}")
             is_accepted = is_accepted or not isinstance(answer, ValueError)
         await asyncio.tasks.sleep(_POLL_S)

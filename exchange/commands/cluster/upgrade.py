@@ -7,6 +7,7 @@ from typing import Final, TypedDict
 
 import click
 
+from replicated_exchange.cluster.errors import NotLeading
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.members.identity import rules_text
 from replicated_exchange.cluster.tools import admin
@@ -192,8 +193,9 @@ async def _finish(config: Config, rules: int) -> int:
             if await nodes.call(admin.ask_leader, "upgrade", *values) >= rules:
                 return rules
         except (admin.Unreachable, admin.NoQuorum) as error:
-            if isinstance(error.__cause__, ValueError) and "not the leader" not in str(error):
-                raise Failed(config.labelled(str(error.__cause__))) from error
+            cause = error.__cause__
+            if isinstance(cause, ValueError) and not isinstance(cause, NotLeading):
+                raise Failed(config.labelled(str(cause))) from error
             problem = str(error)
         if system.monotonic() > deadline_s:
             raise admin.NoQuorum(
