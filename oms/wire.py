@@ -154,13 +154,14 @@ def reader(command_class: type[_Record], *, may_omit: int = 0) -> Callable[[Comm
     asked_for: Any = command_class
     by_length[len(asked_for._fields)] = asked_for, ()
 
+    new = tuple.__new__  # this is twice as fast as a call of the class, and each order pays for it
+
     def read_one(command: Command) -> _Record:
         try:
             record_class, absent = by_length[len(command)]
         except KeyError:
             raise ValueError(f"wrong number of values to unpack: {command!r}") from None
-        # This is twice as fast as a call of the class, and each order comes this way.
-        record: _Record = tuple.__new__(record_class, (*command, *absent))
+        record: _Record = new(record_class, tuple(command) + absent)
         return record
 
     return read_one
