@@ -10,7 +10,7 @@ from typing import Any, Final, NamedTuple, TypeAlias
 
 from replicated_exchange.matching.types import BUY
 from replicated_exchange.oms.accounts.fee_rates import Rate
-from replicated_exchange.oms.commands import as_tuples
+from replicated_exchange.oms.commands.kinds import as_tuples
 from replicated_exchange.oms.events.routing import DEFAULT_ANSWER_MS
 
 QUOTES_LIVE_NS: Final = 2 * 10**9

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+from collections.abc import Mapping
 from typing import Final, TypeAlias
 
 import click
@@ -327,7 +328,7 @@ def reload_gateways(config: Config, *, only_removes: bool = False) -> Reloads:
     return results
 
 
-def reload_lines(results: Reloads) -> list[str]:
+def reload_lines(results: Mapping[str, ReloadAnswer]) -> list[str]:
     """Sentences about the changes that each gateway has taken, and those that need a restart."""
     lines = []
     for name, one in results.items():
