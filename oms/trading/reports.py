@@ -11,7 +11,7 @@ enumeration members would print differently on a replica that was restored from 
 from __future__ import annotations
 
 from functools import cache
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from replicated_exchange.matching.types import BUY, SELL
 from replicated_exchange.oms import wire
@@ -37,11 +37,13 @@ from replicated_exchange.oms.events import (
 from replicated_exchange.oms.events.table import EVENT_TYPES
 from replicated_exchange.oms.linked_orders import Link
 from replicated_exchange.oms.state.order_state import LinkedOrder, Order, SpecialOrder, limit_of
-from replicated_exchange.oms.state.routing import Child
 from replicated_exchange.oms.state.trading_state import Listing
 from replicated_exchange.oms.terms import Terms
 from replicated_exchange.oms.trading.risk import Refusal
 from replicated_exchange.oms.version import Rules
+
+if TYPE_CHECKING:  # the feed imports this file, and must not load all commands
+    from replicated_exchange.oms.state.routing import Child
 
 _ACCEPTED: Final = int(EventKind.ORDER_ACCEPTED)
 _EXECUTED: Final = int(EventKind.ORDER_EXECUTED)

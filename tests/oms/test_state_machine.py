@@ -76,6 +76,13 @@ def test_a_command_with_named_fields_means_the_same_as_a_plain_one():
     assert open_exchange().apply(named, 3) == open_exchange().apply(SAMPLES[1], 3)
 
 
+def test_a_logon_is_answered_with_an_address_only_if_it_has_that_field():
+    logon = command_module.OpenSession(CommandKind.OPEN_SESSION, "S1", "gateway", False, True)
+    opened = (EventKind.SESSION_OPENED, "S1", "gateway", 0)
+    assert open_exchange().apply(logon, 3) == [opened]
+    assert open_exchange().apply((*logon, ""), 3) == [(*opened, "")]
+
+
 def test_time_never_runs_backwards():
     machine = open_exchange()
     machine.apply((CommandKind.CLOCK_TICK,), 100)
