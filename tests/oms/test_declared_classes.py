@@ -1,6 +1,6 @@
 """Each function of a declaration takes the class of its command.
 
-The type checker cannot see this, because a declaration names only the kind.
+The type checker cannot see this, because it does not know which class a kind has.
 """
 
 from __future__ import annotations
@@ -13,6 +13,7 @@ import pytest
 
 from replicated_exchange.oms import wire
 from replicated_exchange.oms.commands import CommandKind
+from replicated_exchange.oms.members import MEMBER_COMMANDS
 from replicated_exchange.oms.operators.table import DECLARED
 
 TAKES_THE_PLAIN_COMMAND = {"warnings"}
@@ -21,7 +22,7 @@ TAKES_THE_PLAIN_COMMAND = {"warnings"}
 def takes(function, command_class):
     """Whether the annotation of the function's command is this class or a named base of it."""
     hints = function.__annotations__
-    name = next(each for each in ("command", "done") if each in hints)
+    name = next(each for each in hints if each != "state")
     # The other annotations may name types that exist only for the type checker.
     only_command = SimpleNamespace(__annotations__={name: hints[name]})
     annotation = get_type_hints(only_command, function.__globals__)[name]
@@ -46,6 +47,13 @@ def test_the_functions_of_an_operators_command_take_its_class(kind):
     assert "handler" in functions
     command_class = wire.COMMAND_CLASSES[kind]
     assert [name for name, each in functions.items() if not takes(each, command_class)] == []
+
+
+@pytest.mark.parametrize("kind", MEMBER_COMMANDS, ids=lambda kind: CommandKind(kind).name)
+def test_the_handler_of_a_members_command_takes_its_class(kind):
+    declared = MEMBER_COMMANDS[kind]
+    assert issubclass(wire.COMMAND_CLASSES[kind], declared.command_class)
+    assert takes(declared.handler, declared.command_class)
 
 
 def test_the_class_of_another_kind_is_noticed():
