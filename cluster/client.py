@@ -19,6 +19,7 @@ from operator import attrgetter
 from typing import Any, Final, NamedTuple
 
 from replicated_exchange import native
+from replicated_exchange.cluster.clocks.routine import heartbeat_timers
 from replicated_exchange.cluster.clocks.ticks import EARLY_S, until_tick_s
 from replicated_exchange.cluster.codec import (
     CLAIMED,
@@ -493,7 +494,7 @@ class ClusterClient:
                     link.abort()
                 return
             if link is None:
-                link = NodeLink(self, node_id, self._loop.time)
+                link = NodeLink(self, node_id, heartbeat_timers(self._loop).time)
                 # At the start, all processes of a machine make their handshakes at once.
                 is_first = self._first_leader is not None and not self._first_leader.done()
                 is_slow = is_first and self._tls is not None
@@ -533,8 +534,9 @@ class ClusterClient:
             link.transport.write(PING)
         stands_by = link.has_answered and self._leader not in (None, link)
         every_s = _PING_FOLLOWER_EVERY_S if stands_by else _PING_EVERY_S
-        pause_s = until_tick_s(self._loop.time(), every_s)
-        link.next_ping = self._loop.call_later(pause_s, self._check_link, link)
+        timers = heartbeat_timers(self._loop)
+        pause_s = until_tick_s(timers.time(), every_s)
+        link.next_ping = timers.call_later(pause_s, self._check_link, link)
 
     def _check_link(self, link: NodeLink) -> None:
         self._note_answer(link)

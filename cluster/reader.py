@@ -17,6 +17,7 @@ from functools import partial
 from typing import Any, Final, NamedTuple, TypeAlias
 
 from replicated_exchange import native
+from replicated_exchange.cluster.clocks.routine import heartbeat_timers, silence_limit
 from replicated_exchange.cluster.codec import (
     OLDER_PROGRAM,
     PROTOCOL_VERSION,
@@ -240,7 +241,7 @@ class EventReader:
     ) -> AsyncGenerator[tuple[list[ReadBatch], int], None]:
         """Yield a node's pieces, each with the number of the node's last event, until it is time
         to look for a better node."""
-        time = asyncio.get_running_loop().time
+        time = heartbeat_timers(asyncio.get_running_loop()).time
         connection = NodeConnection(partial(note_members, self._nodes, node_id))
         await self._connect(node_id, self._address_of(node_id), connection)
         leave_s = time() + _STAY_S
@@ -363,13 +364,17 @@ class EventReader:
         return {node: one for node, one in found.items() if ours and one.cluster_id == ours}
 
 
+def _awake_s() -> float:
+    return heartbeat_timers(asyncio.get_running_loop()).time()
+
+
 @dataclass
 class Search:
     """One round of attempts to find a node that serves: the nodes that have answered, refused or
     failed. A round without success ends with a pause."""
 
     patience_s: float | None
-    served_s: float = field(default_factory=lambda: asyncio.get_running_loop().time())
+    served_s: float = field(default_factory=_awake_s)
     answering: set[int] = field(default_factory=set)
     refusals: dict[int, ClientRefused] = field(default_factory=dict)
     problems: dict[int, str] = field(default_factory=dict)
@@ -379,7 +384,7 @@ class Search:
 
     def restart(self) -> None:
         """Record that a node serves the reader."""
-        self.served_s = asyncio.get_running_loop().time()
+        self.served_s = _awake_s()
         self._next_round()
 
     def raise_refusal(self, node_count: int, counts_not_yet: bool = False) -> None:
@@ -393,7 +398,7 @@ class Search:
 
     async def rest(self) -> None:
         """Pause before the next round. Raises Unreachable or NoQuorum at the end of patience."""
-        waited_s = asyncio.get_running_loop().time() - self.served_s
+        waited_s = _awake_s() - self.served_s
         if self.patience_s is not None and waited_s >= self.patience_s:
             reasons = sorted({**self.problems, **self.refusals}.items())
             problems = [f"node {node_id}: {why}" for node_id, why in reasons]
@@ -416,13 +421,13 @@ class NodeConnection(QueryConnection):
 
     async def receive(self, kind: FrameKind) -> tuple[Any, ...]:
         """Return the fields of the next frame of this kind. Raises ClientRefused, and _FAILURES."""
-        async with asyncio.timeout(SILENCE_S):
+        async with silence_limit(SILENCE_S):
             return await self._next(kind)
 
     async def receive_piece(self, keeps_packed: bool) -> tuple[int, int, Sequence[_Record]]:
         """Return the node's standing, its last event and the records. Raises as `receive` does."""
         if keeps_packed:
-            async with asyncio.timeout(SILENCE_S):
+            async with silence_limit(SILENCE_S):
                 body = await self._next_body()
             if piece := native.core.read_piece(body, FrameKind.PIECE, NumberedEvents):
                 return piece

@@ -17,7 +17,7 @@ class CutOffMonitor:
     """A process is cut off once the leader has denied its role, or after `limit_s` without a
     leader. That ends when it has received all events that it has missed."""
 
-    def __init__(self, limit_s: int, clock_s: Callable[[], float] = system.monotonic) -> None:
+    def __init__(self, limit_s: int, clock_s: Callable[[], float] = system.awake) -> None:
         self.reason = ""
         """Why the process is cut off; "" while it is not."""
         self._limit_s = limit_s

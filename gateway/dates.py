@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Awaitable, Callable
 from datetime import tzinfo
 from typing import Any, Final
 
+from replicated_exchange.cluster.clocks.routine import poll_pause
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.oms.calendar import Calendar, TradeDateFacts
 from replicated_exchange.oms.queries import catalog
@@ -43,5 +43,5 @@ class Dates:
     async def follow(self) -> None:
         """Refresh the calendar until canceled."""
         while True:
-            await asyncio.tasks.sleep(REFRESH_S)
+            await poll_pause(REFRESH_S)
             await self.refresh()

@@ -87,7 +87,7 @@ class GatewayProcess(ABC, Generic[Settings]):
         self._order_entry: OrderEntry | None = None
         self._listener: Listener | None = None
         self._http: HttpServer | None = None
-        self._ticker = Ticker(self.tick, self._is_idle)
+        self._ticker = Ticker(self.tick, self._is_idle, self._until_due_s)
         self._ticked_event_seq = 0
         self._stopped: asyncio.Future[None] | None = None
         self._is_closing = self._has_failed = False
@@ -148,6 +148,10 @@ class GatewayProcess(ABC, Generic[Settings]):
     def needs_every_tick(self) -> bool:
         """Whether a client is connected, or anything else has a time limit or counts ticks."""
         return True
+
+    def until_deadline_s(self) -> float:
+        """The time until the next heartbeat or time limit of a client; 0 if it is not known."""
+        return 0.0
 
     def awaits_clients(self) -> bool:
         """Whether a client has yet to confirm the end of its session."""
@@ -298,6 +302,10 @@ class GatewayProcess(ABC, Generic[Settings]):
             return False
         before, self._ticked_event_seq = self._ticked_event_seq, cluster.last_event_seq
         return before == cluster.last_event_seq and cluster.is_level and not cluster.pending
+
+    def _until_due_s(self) -> float:
+        is_level = self._cluster is not None and self._cluster.is_level
+        return self.until_deadline_s() if is_level else 0.0
 
     def tick(self) -> None:
         assert self._order_entry is not None, "start() comes first"

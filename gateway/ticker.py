@@ -6,6 +6,7 @@ import asyncio
 from collections.abc import Callable
 from typing import Final
 
+from replicated_exchange.cluster.clocks.routine import UntilDue, poll_timers
 from replicated_exchange.cluster.clocks.ticks import until_tick_s
 from replicated_exchange.gateway.outage import TICKS_PER_S
 
@@ -15,9 +16,15 @@ _IDLE_TICK_S: Final = 0.5
 
 
 class Ticker:
-    """Calls `tick` TICKS_PER_S times a second, and twice a second while `is_idle()` holds."""
+    """Calls `tick` TICKS_PER_S times a second, and twice a second while `is_idle()` holds.
 
-    def __init__(self, tick: Callable[[], None], is_idle: Callable[[], bool]) -> None:
+    The ticks are polls (cluster/clocks/routine.py). `until_due` counts while the process is not
+    idle."""
+
+    def __init__(
+        self, tick: Callable[[], None], is_idle: Callable[[], bool], until_due: UntilDue
+    ) -> None:
+        self._until_due = until_due
         self.is_resting = False
         self._tick, self._is_idle = tick, is_idle
         self._timer: asyncio.TimerHandle | None = None
@@ -28,7 +35,8 @@ class Ticker:
         loop = asyncio.get_running_loop()
         self.is_resting, self._is_woken = not self._is_woken and self._is_idle(), False
         pause_s = until_tick_s(loop.time(), _IDLE_TICK_S) if self.is_resting else _TICK_S
-        self._timer = loop.call_later(pause_s, self.run)
+        timers = poll_timers(loop, None if self.is_resting else self._until_due)
+        self._timer = timers.call_later(pause_s, self.run)
         self._tick()
 
     def wake(self) -> None:

@@ -10,6 +10,7 @@ import asyncio
 from typing import Final
 
 from replicated_exchange.cluster.client import ClusterClient
+from replicated_exchange.cluster.clocks.routine import poll_limit
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.machine.waits import wait_at_most
 
@@ -36,4 +37,4 @@ class LogActivity:
         as one at a reading site, gets no positions and does not rest."""
         if self._cluster.is_level and system.monotonic() - self._moved_s > QUIET_S:
             self._has_moved.clear()
-            await wait_at_most(self._has_moved, LONGEST_REST_S)
+            await wait_at_most(self._has_moved, LONGEST_REST_S, poll_limit)

@@ -14,7 +14,7 @@ from collections.abc import Callable, Sequence
 from typing import Protocol
 
 from replicated_exchange.cluster.client import ClusterClient
-from replicated_exchange.cluster.clocks.ticks import next_tick
+from replicated_exchange.cluster.clocks.routine import next_poll
 from replicated_exchange.cluster.gaps import Gap
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.server.tasks import Tasks
@@ -217,7 +217,7 @@ class LiveBooks:
             if is_silent and (position := await self.nodes.position()) is not None:
                 self.receiver.announce(position)
             self.first_kept = await self.nodes.first_kept() or self.first_kept
-            await next_tick(POSITION_INTERVAL_S)
+            await next_poll(POSITION_INTERVAL_S)
 
     async def _follow_revisions(self) -> None:
         """Read the facts about instruments whenever the leader has another revision."""
@@ -226,7 +226,7 @@ class LiveBooks:
             revision = await self.nodes.revision()
             if revision not in (None, taken) and await self._take_facts():
                 taken = revision
-            await next_tick(POSITION_INTERVAL_S if revision is None else REVISION_INTERVAL_S)
+            await next_poll(POSITION_INTERVAL_S if revision is None else REVISION_INTERVAL_S)
             if revision is not None and revision == taken:
                 await self._activity.rest()
 

@@ -21,6 +21,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from replicated_exchange import native
+from replicated_exchange.cluster.clocks.routine import heartbeat_timers
 from replicated_exchange.cluster.interface import AppliedBatch, NodeRole
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.settings import Address
@@ -122,7 +123,7 @@ class ItchPublisher:
         self._settings = settings
         self._session = moldudp64.session_field(settings.session)
         self._max_payload = settings.max_payload
-        self._clock_s = system.direct(system.monotonic)
+        self._clock_s = system.direct(system.awake)
         self._given_sender = sender
         self._opened = ExitStack()
         self._role = NodeRole.FOLLOWER
@@ -279,15 +280,16 @@ class ItchPublisher:
 
     def _on_timer(self) -> None:
         """Send a heartbeat if the line was idle for the interval, and schedule the next check."""
-        now_s, interval_s = system.monotonic(), self._settings.heartbeat_ms / 1_000
-        self._snapshots.forget_idle(now_s)
+        now_s, interval_s = system.awake(), self._settings.heartbeat_ms / 1_000
+        self._snapshots.forget_idle(system.monotonic())
         self._sender.recover()
         if self._unicast is not None:
             self._unicast.recover()
         if now_s - self._last_sent_s >= interval_s:
             self._send_heartbeat()
         delay_s = max(self._last_sent_s + interval_s - now_s, 0.001)  # the loop counts in ms
-        self._timer = asyncio.get_running_loop().call_later(delay_s, self._on_timer)
+        timers = heartbeat_timers(asyncio.get_running_loop())
+        self._timer = timers.call_later(delay_s, self._on_timer)
 
     def _send(self, datagram: bytes, line: int) -> None:
         if self._groups is not None:
@@ -296,7 +298,7 @@ class ItchPublisher:
             self._unicast.send(datagram, line)
 
     def _send_heartbeat(self) -> None:
-        self._last_sent_s = system.monotonic()
+        self._last_sent_s = system.awake()
         if self._line is not None:
             heartbeat = moldudp64.encode_heartbeat(self._session, self.feed.next_sequence_number)
             self._send(heartbeat, self._line)

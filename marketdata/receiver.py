@@ -26,6 +26,7 @@ from itertools import takewhile
 from typing import NamedTuple
 
 from replicated_exchange import native
+from replicated_exchange.cluster.clocks.routine import heartbeat_timers
 from replicated_exchange.cluster.clocks.ticks import until_tick_s
 from replicated_exchange.cluster.gaps import Gap
 from replicated_exchange.cluster.machine import system
@@ -446,7 +447,7 @@ class FeedReceiver(Arbitrator):
             start_at=start_at,
             hold=hold,
             timing=timing,
-            clock_ns=system.current().monotonic_ns,
+            clock_ns=system.current().awake_ns,
         )
         self.failure = ""
         self.rest_s = 0.0
@@ -528,9 +529,9 @@ class FeedReceiver(Arbitrator):
             asyncio.get_running_loop().remove_reader(line_socket)
 
     def _plan_check(self, datagrams: dict[str, int]) -> None:
-        loop = asyncio.get_running_loop()
-        delay_s = until_tick_s(loop.time(), JOIN_AGAIN_S)
-        self._joining = loop.call_later(delay_s, self._check_groups, datagrams)
+        timers = heartbeat_timers(asyncio.get_running_loop())
+        delay_s = until_tick_s(timers.time(), JOIN_AGAIN_S)
+        self._joining = timers.call_later(delay_s, self._check_groups, datagrams)
 
     def _check_groups(self, datagrams_before: dict[str, int]) -> None:
         """Join each group again whose count of datagrams has not changed."""

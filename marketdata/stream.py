@@ -21,6 +21,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
 from typing import Final
 
+from replicated_exchange.cluster.clocks.routine import next_poll
 from replicated_exchange.cluster.clocks.ticks import next_tick
 from replicated_exchange.cluster.gaps import Gap
 from replicated_exchange.cluster.machine import system
@@ -383,7 +384,7 @@ class ItchStream(SoupPort[Reader]):
     async def _keep_time(self) -> None:
         while True:
             asleep_s = system.monotonic()
-            await next_tick(TICK_S if self._connections else HEARTBEAT_S / 2)
+            await (next_tick(TICK_S) if self._connections else next_poll(HEARTBEAT_S / 2))
             now_s = system.monotonic()
             for reader in list(self._connections):
                 if now_s - asleep_s > HEARTBEAT_S:  # a pause of this process is not their silence

@@ -9,6 +9,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any, Final, TypeVar
 
+from replicated_exchange.cluster.clocks.routine import poll_limit
 from replicated_exchange.cluster.codec import Refusal
 from replicated_exchange.cluster.errors import ClientRefused
 from replicated_exchange.cluster.machine import system
@@ -295,7 +296,7 @@ class _Waiting:
     async def take(self, timeout_s: float) -> list[ReadBatch] | None:
         """All waiting batches; [] after the timeout; None after the last one."""
         if not self._is_finished:
-            await wait_at_most(self._has_some, timeout_s)
+            await wait_at_most(self._has_some, timeout_s, poll_limit)
         if self._is_in_round():
             await self.pause(_ROUND_S)
         self.taken_events = self._events

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Final, TypeAlias
 
+from replicated_exchange.cluster.clocks.routine import poll_pause
 from replicated_exchange.cluster.members.access import ARCHIVE_QUERY, HOLD_QUERY
 from replicated_exchange.cluster.retention.client import ArchiveClient
 from replicated_exchange.posttrade.follower import ConsumerRunner
@@ -49,7 +49,7 @@ class HoldReporter:
 
     async def run(self) -> None:
         while True:
-            await asyncio.tasks.sleep(REPORT_EVERY_S)
+            await poll_pause(REPORT_EVERY_S)
             for report in self._reports:
                 if (query := report()) is not None:
                     await self._nodes.tell_all(*query)

@@ -7,9 +7,11 @@ import asyncio
 from collections.abc import Callable, Generator
 from contextlib import closing, suppress
 from functools import partial
+from math import inf
 from typing import Any, Final, TypeVar
 
 from replicated_exchange.cluster.clocks.long_stops import DAY_NS, kept_from_ns
+from replicated_exchange.cluster.clocks.routine import poll_pause
 from replicated_exchange.cluster.errors import ClientRefused
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.reader import EventReader
@@ -78,7 +80,8 @@ class Caretaker:
     async def run(self) -> None:
         mended_at, due_s = 0, system.time() + _FIRST_REMOVAL_S
         while True:
-            await asyncio.tasks.sleep(_RETRY_S if self.problem else _POLL_S)
+            pause_s = _RETRY_S if self.problem else _POLL_S
+            await poll_pause(pause_s, partial(self._until_due_s, due_s))
             # The writer of an earlier release's store may be waiting for just this.
             may_join = self._writer.is_following or isinstance(self._writer.outage, TooManyDays)
             if self._location.postgres and may_join and system.time() >= self._joining_due_s:
@@ -106,6 +109,11 @@ class Caretaker:
                     self._failures += 1
                     logger.warning("%s", self._alert)
                 due_s = system.time() + _REMOVAL_EVERY_S
+
+    def _until_due_s(self, removal_s: float) -> float:
+        if self._location.postgres:
+            return 0.0
+        return removal_s - system.time() if self._kept_days else inf
 
     async def _take(self, steps: Generator[None, None, None]) -> None:
         """The writers get at least half of the time."""

@@ -27,7 +27,7 @@ from replicated_exchange.cluster.client_port.readers import Readers, Reading, wa
 from replicated_exchange.cluster.client_port.slots import ClientSlots
 from replicated_exchange.cluster.client_port.submissions import reader_of
 from replicated_exchange.cluster.client_port.turns import SLICE_S, Turns
-from replicated_exchange.cluster.clocks.ticks import next_tick
+from replicated_exchange.cluster.clocks.routine import next_poll
 from replicated_exchange.cluster.codec import (
     CLAIMED,
     MAX_CLIENT_FRAME_BYTES,
@@ -307,7 +307,7 @@ class ClientPort:
         """Once per second: log refusals, send positions and abort silent connections."""
         while True:
             event_seq = self.events.next_event_seq
-            await next_tick(1)
+            await next_poll(1)
             if self.events.next_event_seq == event_seq:
                 self.events.call_after_next_append(self._wake_clients)
             if self._refusals:

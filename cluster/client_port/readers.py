@@ -15,6 +15,7 @@ from functools import cache
 from typing import TYPE_CHECKING, Any, Final
 
 from replicated_exchange import native
+from replicated_exchange.cluster.clocks.routine import heartbeat_timers
 from replicated_exchange.cluster.clocks.ticks import until_tick_s
 from replicated_exchange.cluster.codec import (
     NOT_KEPT,
@@ -238,7 +239,8 @@ class Readers:
             self._events.call_after_next_append(self._gather)
 
     def _plan_beat(self) -> None:
-        self._runtime.call_later(until_tick_s(self._runtime.time(), HEARTBEAT_S / 2), self._beat)
+        timers = heartbeat_timers(self._runtime)
+        timers.call_later(until_tick_s(timers.time(), HEARTBEAT_S / 2), self._beat)
 
     def _beat(self) -> None:
         long_ago_s = self._runtime.time() - HEARTBEAT_S / 2

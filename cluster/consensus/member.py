@@ -31,6 +31,7 @@ from functools import partial
 from typing import Any, Final
 
 from replicated_exchange import native
+from replicated_exchange.cluster.clocks.routine import heartbeat_timers
 from replicated_exchange.cluster.consensus import guard
 from replicated_exchange.cluster.consensus.disk_gate import DiskGate
 from replicated_exchange.cluster.consensus.election import (
@@ -909,7 +910,7 @@ class Consensus:
         usual_s = self._settings.heartbeat_ms / 1000
         period_s = max(usual_s, min(idle_period_s, _IDLE_PERIOD_S_MAX))
         self._beat_due_s = now_s + period_s
-        timer = self._runtime.call_later(period_s, self._beat)
+        timer = heartbeat_timers(self._runtime).call_later(period_s, self._beat)
         self._idle_beat = timer if period_s > usual_s else None
 
     def _idle_period_s(self, now_s: float) -> float:

@@ -52,7 +52,7 @@ if VERSION != STOCK_VERSION:  # this file uses private names of that version
 stock.createJournal = lambda journal: journal
 stock.createPoller = lambda _kind: SimpleNamespace(poll=lambda _timeout: None)
 stock.PIPE_NOTIFIER_ENABLED = False
-stock.monotonicTime = system.monotonic
+stock.monotonicTime = system.awake
 stock.random = Random()  # for timeouts that never end; the global generator is the user's
 
 

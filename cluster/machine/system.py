@@ -77,6 +77,8 @@ class System:
         self.time_ns: Callable[[], int] = real.time_ns
         self.monotonic: Callable[[], float] = real.monotonic
         self.monotonic_ns: Callable[[], int] = real.monotonic_ns
+        self.awake: Callable[[], float] = real.monotonic
+        self.awake_ns: Callable[[], int] = real.monotonic_ns
         self.steady_ns: Callable[[], int] = real.monotonic_ns
         if _STEADY is not None and hasattr(real, "clock_gettime_ns"):
             self.steady_ns = partial(real.clock_gettime_ns, _STEADY)
@@ -242,6 +244,17 @@ def monotonic() -> float:
 def monotonic_ns() -> int:
     """The same clock in ns."""
     return _current().monotonic_ns()
+
+
+def awake() -> float:
+    """The monotonic clock for heartbeats between services. It differs only in virtual time, where
+    it stops while the exchange rests (cluster/clocks/routine.py)."""
+    return _current().awake()
+
+
+def awake_ns() -> int:
+    """The same clock in ns."""
+    return _current().awake_ns()
 
 
 def steady_ns() -> int:

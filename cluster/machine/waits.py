@@ -3,16 +3,21 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Coroutine
+from collections.abc import Callable, Coroutine
+from contextlib import AbstractAsyncContextManager
 from typing import Any
 
 
-async def wait_at_most(event: asyncio.Event, seconds: float) -> bool:
+async def wait_at_most(
+    event: asyncio.Event,
+    seconds: float,
+    limit_of: Callable[[float], AbstractAsyncContextManager[asyncio.Timeout]] = asyncio.timeout,
+) -> bool:
     """Return whether the event is set. Before Python 3.12, `asyncio.wait_for` drops a cancellation
-    that arrives together with the event."""
+    that arrives together with the event. A poll passes `routine.poll_limit`."""
     earlier = _caller().cancelling()
     try:
-        async with asyncio.timeout(seconds) as limit:
+        async with limit_of(seconds) as limit:
             await event.wait()
     except TimeoutError:
         pass

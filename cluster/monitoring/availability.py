@@ -21,6 +21,7 @@ import msgspec
 from crc32c import crc32c
 from msgspec.structs import replace
 
+from replicated_exchange.cluster.clocks.routine import AT_END_OF_REST, exact_timers, poll_timers
 from replicated_exchange.cluster.clocks.ticks import until_tick_s
 from replicated_exchange.cluster.consensus.member import Consensus
 from replicated_exchange.cluster.leader.leadership import Leadership
@@ -100,6 +101,9 @@ class Availability:
         self._term = 0, 0
         self._counted_s: float | None = None
         """None until this node has counted in its term."""
+        self._counted_exact_s = 0.0
+        """The same moment on the clock that includes the rests of virtual time. A rest is trading
+        time, but no stall."""
         self._outage_end_s = self._stall_end_s = 0.0
         self._is_writing = self._has_warned = False
 
@@ -135,8 +139,8 @@ class Availability:
             self._timer = None
 
     def _tick(self) -> None:
-        pause_s = until_tick_s(self._runtime.time(), _TICK_S)
-        self._timer = self._runtime.call_later(pause_s, self._tick)
+        timers = poll_timers(self._runtime, lambda: AT_END_OF_REST)
+        self._timer = timers.call_later(until_tick_s(timers.time(), _TICK_S), self._tick)
         self._count()
 
     def count_soon(self) -> None:
@@ -150,11 +154,13 @@ class Availability:
             return
         now_s, now_ns = self._runtime.time(), core.raft.clock.cluster_time_ns
         tally, counted_s = self._tally, self._counted_s
+        exact_s, counted_exact_s = exact_timers(self._runtime).time(), self._counted_exact_s
         if tally is None or counted_s is None:
             tally = self._until_last_contact() or Tally(0, 0, 0, now_ns, "", 0, {NO_LEADER: 0})
             tally, counted_s = replace(tally, cause=NO_LEADER), now_s
+            counted_exact_s = exact_s
         else:  # a clock that is set must not add time
-            tally = replace(tally, time_ns=now_ns - int((now_s - counted_s) * 1e9))
+            tally = replace(tally, time_ns=now_ns - int((exact_s - counted_exact_s) * 1e9))
         tally = self._advanced(tally, now_ns)
         if tally.cause:
             self._outage_end_s = now_s
@@ -173,12 +179,12 @@ class Availability:
 
         term = max(self._term, (tally.epoch, tally.term))
         self._tally = Tally(*term, tally.serial + 1, now_ns, cause, tally.trading_ns, outage_ns)
-        self._counted_s = now_s
+        self._counted_s, self._counted_exact_s = now_s, exact_s
         if cause == NO_LEADER:
             self._stall_end_s = now_s
         elif now_s - self._stall_end_s > _STALL_S:  # it would have been deposed by now
             self._shown = self._tally
-        if cause != tally.cause or int(now_s) != int(counted_s):
+        if cause != tally.cause or int(exact_s) != int(counted_exact_s):
             self.send(*core.raft.links.connected)
             self._keep(self._tally)
 

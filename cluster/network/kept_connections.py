@@ -14,6 +14,7 @@ from contextlib import asynccontextmanager
 from ssl import SSLContext
 from typing import Any, Final, NamedTuple, TypeAlias
 
+from replicated_exchange.cluster.clocks.routine import heartbeat_timers
 from replicated_exchange.cluster.codec import (
     MAX_FRAME_BYTES,
     CodecError,
@@ -187,7 +188,9 @@ class _Pool:
         if left_s <= 0:
             connection.abort()
             return
-        self._idle[connection] = route, self._loop.call_later(left_s, self._close, connection)
+        # The node closes a silent connection by the same clock.
+        timer = heartbeat_timers(self._loop).call_later(left_s, self._close, connection)
+        self._idle[connection] = route, timer
         to_the_node = [
             each
             for each, (own, _) in self._idle.items()

@@ -18,6 +18,7 @@ from collections.abc import Callable, Collection, Mapping
 from typing import Any, Final
 
 from replicated_exchange import native
+from replicated_exchange.cluster.clocks.routine import heartbeat_pause, heartbeat_timers
 from replicated_exchange.cluster.clocks.ticks import until_tick_s
 from replicated_exchange.cluster.codec import MAX_FRAME_BYTES as MAX_PEER_FRAME_BYTES
 from replicated_exchange.cluster.codec import (
@@ -246,7 +247,7 @@ class PeerNetwork:
         """No peer dials a node that was removed while it was down. So a node asks the peers that
         should have dialled it. A node of a new exchange cannot have been removed."""
         while True:
-            await asyncio.tasks.sleep(_ASK_EVERY_S)
+            await heartbeat_pause(_ASK_EVERY_S)
             for peer_id in self._peers:
                 is_missing = peer_id > self.node_id and peer_id not in self._links
                 if is_missing and peer_id in self._addresses and self._members.cluster_id:
@@ -288,7 +289,7 @@ class PeerNetwork:
 
     async def _watch(self) -> None:
         """Ping idle connections and close silent ones."""
-        loop = asyncio.get_running_loop()
+        loop = heartbeat_timers(asyncio.get_running_loop())
         patient_until_s = 0.0
         while True:
             now_s = loop.time()
@@ -296,7 +297,7 @@ class PeerNetwork:
             is_in_doubt = now_s - heard_s > _SILENCE_S / 2
             pause_s = _DOUBT_EVERY_S if is_in_doubt else until_tick_s(now_s, _PING_EVERY_S)
             expected_s = now_s + pause_s
-            await asyncio.tasks.sleep(pause_s)
+            await heartbeat_pause(pause_s)
             now_s = loop.time()
             # A stall of this loop is not silence of the peers, and its cause, a long log entry, may
             # stall them for longer. The usual lateness of timers is not a stall.
@@ -452,7 +453,7 @@ class _Link(PeerLink):
         self.dials = dials
         self._names = names
         self._reader = FrameReader(_HELLO_BYTES_MAX)
-        self._time = asyncio.get_running_loop().time
+        self._time = heartbeat_timers(asyncio.get_running_loop()).time
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         super().connection_made(transport)

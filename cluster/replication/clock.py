@@ -28,6 +28,7 @@ from typing import Any, Final, NamedTuple
 
 from replicated_exchange import native
 from replicated_exchange.cluster.clocks.guarded_clock import duration_text
+from replicated_exchange.cluster.clocks.routine import exact_timers
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.runtime import Network, Runtime, Timer
 
@@ -392,6 +393,7 @@ class LeaderClock:
     ) -> None:
         """An `interval_ms` of 0 disables the clock."""
         self._runtime = runtime
+        self._exact = exact_timers(runtime)
         self._wall_clock_ns = wall_clock_ns
         self._interval_ns = interval_ms * _NS_PER_MS
         self._tick = tick
@@ -421,13 +423,13 @@ class LeaderClock:
     def _set_timer(self) -> None:
         now_ns = self._wall_clock_ns()
         self._next_ns = (now_ns // self._interval_ns + 1) * self._interval_ns
-        self._timer = self._runtime.call_later((self._next_ns - now_ns) / 1e9, self._on_timer)
+        self._timer = self._exact.call_later((self._next_ns - now_ns) / 1e9, self._on_timer)
 
     def _on_timer(self) -> None:
         # A timer may fire early by the resolution of its clock; the tick must not.
         missing_ns = self._next_ns - self._wall_clock_ns()
         if 0 < missing_ns <= self._interval_ns:
-            self._timer = self._runtime.call_later(missing_ns / 1e9, self._on_timer)
+            self._timer = self._exact.call_later(missing_ns / 1e9, self._on_timer)
             return
         self._tick()
         self._set_timer()

@@ -11,6 +11,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Final
 
+from replicated_exchange.cluster.clocks.routine import poll_timers
 from replicated_exchange.cluster.clocks.ticks import until_tick_s
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.members.identity import listed
@@ -94,9 +95,9 @@ class DiskSpace:
         """Call it once the node has replayed its journal."""
         self._plan_tick(_TICK_S)
 
-    def _plan_tick(self, period_s: float) -> None:
-        pause_s = until_tick_s(self._runtime.time(), period_s)
-        self._timer = self._runtime.call_later(pause_s, self._tick)
+    def _plan_tick(self, period_s: float, *, is_poll: bool = False) -> None:
+        timers = poll_timers(self._runtime) if is_poll else self._runtime
+        self._timer = timers.call_later(until_tick_s(timers.time(), period_s), self._tick)
 
     def close(self) -> None:
         if self._timer is not None:
@@ -118,7 +119,7 @@ class DiskSpace:
         is_close = self.free_bytes < self.reserve.bytes + _CLOSE_BYTES
         knows_shortage = core.service.short_disks() or any(core.raft.disk_reports.values())
         may_rest = not (is_close or knows_shortage or core.raft.is_leader)
-        self._plan_tick(_LOOK_EVERY_S if may_rest else _TICK_S)
+        self._plan_tick(_LOOK_EVERY_S if may_rest else _TICK_S, is_poll=not knows_shortage)
         is_due = now_s - self._looked_s > _LOOK_EVERY_S - _TICK_S / 2
         if not self._is_looking and (is_close or may_rest or is_due):
             self._is_looking, self._looked_s = True, now_s

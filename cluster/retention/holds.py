@@ -6,8 +6,10 @@ A node stores no position. After a start it deletes nothing until each holder ha
 from __future__ import annotations
 
 from dataclasses import dataclass
+from math import inf
 from typing import Final
 
+from replicated_exchange.cluster.clocks.routine import poll_timers
 from replicated_exchange.cluster.gaps import Gaps
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.node_status import HoldBacklog
@@ -100,7 +102,7 @@ class Holds:
     def _tick(self) -> None:
         """Delete at most one file, because each deletion stalls the node. A reader also keeps the
         file before its position, because a power failure can take back its last writes."""
-        self._timer = self._runtime.call_later(_TICK_S, self._tick)
+        self._timer = poll_timers(self._runtime, self._until_due_s).call_later(_TICK_S, self._tick)
         files, has_room = self._events.day_files, self._room_bytes > 0
         needed = [each.event_seq for each in self._holders.values() if not each.yields]
         if has_room:
@@ -120,6 +122,10 @@ class Holds:
                 logger.warning("%s", holder.warning)
             elif holder.warning is None and warned is not None:
                 logger.info("%s keeps up again", holder.name)
+
+    def _until_due_s(self) -> float:
+        files = self._events.day_files
+        return 0.0 if files.total_bytes > files.max_bytes else inf
 
     def _judge(self, holder: Holder) -> str | None:
         files, name = self._events.day_files, f"the part {holder.name} of the post-trade process"

@@ -14,8 +14,10 @@ import errno
 from collections.abc import Callable
 from dataclasses import KW_ONLY, dataclass
 from functools import partial
+from math import inf
 from typing import Any, Final, NamedTuple
 
+from replicated_exchange.cluster.clocks.routine import poll_timers
 from replicated_exchange.cluster.codec import NO_ROOM
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.node_status import SnapshotKeeperFacts
@@ -106,7 +108,11 @@ class SnapshotKeeper:
 
     def start(self) -> None:
         """Start the periodic check."""
-        self.runtime.call_later(_LOOK_EVERY_S, self._look)
+        poll_timers(self.runtime, self._until_due_s).call_later(_LOOK_EVERY_S, self._look)
+
+    def _until_due_s(self) -> float:
+        """A snapshot that is due may still wait for this node's turn."""
+        return 0.0 if self.bytes_since >= self.after_bytes else inf
 
     @property
     def bytes_since(self) -> int:

@@ -13,6 +13,7 @@ from dataclasses import KW_ONLY, dataclass
 from functools import partial
 from typing import Final
 
+from replicated_exchange.cluster.clocks.routine import exact_timers
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.node_status import ReplayCheckFacts
 from replicated_exchange.cluster.replication.hash_points import hash_beside_loop
@@ -71,7 +72,7 @@ class ReplayCheck:
             wait_s = self.interval_s - self.turns.since_own_began_s(turn_s)
             wait_s += self.interval_s if wait_s < turn_s else 0
             wait_s += _INTO_TURN * turn_s
-            self.runtime.call_later(wait_s, partial(self._turn_begins, turn_s))
+            exact_timers(self.runtime).call_later(wait_s, partial(self._turn_begins, turn_s))
 
     def close(self) -> None:
         """Start no more checks, and ignore the result of a running one."""

@@ -13,6 +13,7 @@ import asyncio
 import json
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
+from math import inf
 from pathlib import Path
 from typing import Final
 
@@ -23,6 +24,7 @@ from replicated_exchange.cluster.clocks.guarded_clock import (
     current_guard,
 )
 from replicated_exchange.cluster.clocks.long_stops import DAY_NS, LongStops
+from replicated_exchange.cluster.clocks.routine import poll_timers
 from replicated_exchange.cluster.clocks.ticks import until_tick_s
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.node_status import NodeStatus
@@ -102,13 +104,16 @@ class _Watch:
             self._look()
 
     def _tick(self) -> None:
-        loop = asyncio.get_running_loop()
-        pause_s = until_tick_s(loop.time(), _LOOK_S)
-        self._timer: asyncio.Handle = loop.call_later(pause_s, self._tick)
+        timers = poll_timers(asyncio.get_running_loop(), self._until_due_s)
+        pause_s = until_tick_s(timers.time(), _LOOK_S)
+        self._timer: asyncio.Handle = timers.call_later(pause_s, self._tick)
         self._look()
         if self.clock.state.jump_ns and (self._asking is None or self._asking.done()):
             self._asking = asyncio.create_task(self._ask_leader())
             self._asking.add_done_callback(report_failure)
+
+    def _until_due_s(self) -> float:
+        return 0.0 if self.clock.state.jump_ns else inf
 
     def _look(self) -> None:
         self.clock.look()

@@ -8,10 +8,12 @@ from contextlib import suppress
 from datetime import UTC, tzinfo
 from enum import Enum, auto
 from functools import partial
+from math import inf
 from typing import Final, final
 
 from replicated_exchange.cluster.client import ClusterClient
 from replicated_exchange.cluster.client_port.notes import Notes, pack_note
+from replicated_exchange.cluster.clocks.routine import poll_pause
 from replicated_exchange.cluster.codec import FROM_OLDEST_EVENT
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.server.failures import report_failure
@@ -235,7 +237,7 @@ class FixGateway(SessionGateway[FixGatewaySettings]):
             self._write_receipts()
             if self._notes is not None:
                 self._notes.send()
-            await asyncio.tasks.sleep(every_s)
+            await poll_pause(every_s, lambda: inf if self._fix.is_idle else 0.0)
 
     def _write_receipts(self) -> None:
         receipts = self._fix.receipts
@@ -289,7 +291,7 @@ class FixGateway(SessionGateway[FixGatewaySettings]):
     async def _follow_names(self) -> None:
         while True:
             await self._names.read()
-            await asyncio.tasks.sleep(_NAMES_S)
+            await poll_pause(_NAMES_S)
 
     async def end_clients(self) -> None:
         for query in filter(None, (self._currency_query, self._names_query)):

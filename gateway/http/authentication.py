@@ -254,6 +254,10 @@ class Authentication:
                 else:
                     self._next_key_end_s = min(self._next_key_end_s, end_s)
 
+    def until_deadline_s(self) -> float:
+        """The time until `on_time` has work."""
+        return 0.0 if self._passwords.under_way else self._next_key_end_s - system.time()
+
     def close_streams(self, code: int, reason: str) -> None:
         """Close the streams of all users."""
         for stream in self._open_streams():

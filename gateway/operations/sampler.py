@@ -11,6 +11,7 @@ from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
 from typing import Final, NamedTuple
 
+from replicated_exchange.cluster.clocks.routine import AT_END_OF_REST, poll_pause
 from replicated_exchange.cluster.clocks.ticks import until_tick_s
 from replicated_exchange.cluster.errors import ClientRefused, NoQuorum, Unreachable
 from replicated_exchange.cluster.gaps import distance
@@ -61,6 +62,8 @@ class Reading(NamedTuple):
 
     time_s: float
     nodes: Mapping[int, TimedStatus]
+    rested_s: float = 0.0
+    """The length of all rests of virtual time so far, in which nothing was to be measured."""
 
 
 def figures_of(node_id: int) -> list[str]:
@@ -70,7 +73,8 @@ def figures_of(node_id: int) -> list[str]:
 
 def between(before: Reading, now: Reading) -> Measurement:
     """What the nodes have measured in an interval. One that has restarted in it has only levels."""
-    if not 0 < now.time_s - before.time_s <= _LONGEST_S:
+    longest_s = _LONGEST_S + now.rested_s - before.rested_s
+    if not 0 < now.time_s - before.time_s <= longest_s:
         return Measurement(now.time_s, now.time_s)
     durations: dict[str, Counter[int]] = {}
     commands: dict[str, float] = {}
@@ -130,16 +134,22 @@ class Sampler:
         """Measure shortly before each multiple of SAMPLE_S, until canceled."""
         before = Reading(0.0, {})
         while True:
-            await asyncio.tasks.sleep(until_tick_s(system.time() + _AHEAD_S, SAMPLE_S))
+            pause_s = until_tick_s(system.time() + _AHEAD_S, SAMPLE_S)
+            await poll_pause(pause_s, self._until_due_s)
             now = await self.read()
             await self.take(before, now)
             before = now
 
+    def _until_due_s(self) -> float:
+        """A viewer sees each sample. Without one, a rest of virtual time is a single interval."""
+        return 0.0 if system.monotonic() < self._watched_until_s else AT_END_OF_REST
+
     async def read(self) -> Reading:
         """Ask all nodes."""
         time_s = system.time()
+        rested_s = system.monotonic() - system.awake()
         answers = await asyncio.gather(*map(self._ask, self._node_ids))
-        return Reading(time_s, {each["node_id"]: each for each in answers if each})
+        return Reading(time_s, {each["node_id"]: each for each in answers if each}, rested_s)
 
     async def take(self, before: Reading, now: Reading) -> Measurement:
         """Add and return the interval between two readings. Without a leader at both ends its

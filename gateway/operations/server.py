@@ -157,7 +157,7 @@ class OperationsSite:
         self._notifications, self._partitions = notifications, partitions
         self._users = UserDirectory(TO_OPERATIONS_PAGES)
         self._knows_users = False
-        self._ticker = Ticker(self._on_time, self._is_idle)
+        self._ticker = Ticker(self._on_time, self._is_idle, lambda: 0.0)
         self._counters = Counters()
         self._log = None
         if settings.access_log.enabled:

@@ -318,6 +318,10 @@ class WebOrderEntry:
                 waiter.set_result(False)
         self.journal.on_time()
 
+    @property
+    def has_waits(self) -> bool:
+        return bool(self._waits)
+
     def give_up(self) -> None:
         """End all waits as if they had lasted too long. For a gateway that stops."""
         while self._waits:

@@ -164,6 +164,9 @@ class WebGateway(GatewayProcess[WebGatewaySettings]):
     def needs_every_tick(self) -> bool:
         return self._site.server.has_connections
 
+    def until_deadline_s(self) -> float:
+        return self._site.until_deadline_s()
+
     def refused_connection(self) -> asyncio.Protocol:
         return self.new_connection()  # its requests get 503
 
@@ -439,6 +442,12 @@ class WebSite:
         self.entry.journal.forget_idle(self._stream_limit.of_account)
         self._authentication.on_time()
         self._stream.on_time()
+
+    def until_deadline_s(self) -> float:
+        """The time until `on_time` has work, unless a request or an event arrives."""
+        if self.entry.has_waits:
+            return 0.0
+        return min(self._authentication.until_deadline_s(), self._stream.until_heartbeat_s())
 
     def abandon(self) -> None:
         """After a failure: write and answer nothing more."""

@@ -368,7 +368,7 @@ def as_it_was() -> Iterator[None]:
         (keeper, "_RETRY_AFTER_S"),
     )
     with contextlib.ExitStack() as undo:
-        undo.callback(use_clock, system.monotonic)
+        undo.callback(use_clock, system.awake)
         for owner, name in places:
             undo.callback(setattr, owner, name, getattr(owner, name))
         yield

@@ -14,9 +14,11 @@ from collections.abc import Callable, Coroutine, Iterable
 from datetime import date, tzinfo
 from functools import partial
 from itertools import chain
+from math import inf
 from pathlib import Path
 from typing import Final, TypeVar
 
+from replicated_exchange.cluster.clocks.routine import poll_pause
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.storage.database import DamagedDatabase, noting_damage
 from replicated_exchange.marketdata.candles.aggregation import Candle
@@ -119,7 +121,7 @@ class TradeHistory:
         filling = asyncio.create_task(self._fill_gaps())
         try:
             while True:
-                await asyncio.tasks.sleep(INTERVAL_S)
+                await poll_pause(INTERVAL_S, self._until_due_s)
                 await self._write()
         finally:
             filling.cancel()
@@ -201,6 +203,9 @@ class TradeHistory:
         await self._do(lambda store: store.follow(changes))
         self.version += 1
         return self.failed is None
+
+    def _until_due_s(self) -> float:
+        return 0.0 if self._written < self._depth.next_sequence_number else inf
 
     async def _write(self) -> None:
         self._depth.take_in_trades()

@@ -15,6 +15,7 @@ from functools import partial
 from typing import Final
 
 from replicated_exchange.cluster.client import ClusterClient
+from replicated_exchange.cluster.clocks.routine import next_poll, poll_pause
 from replicated_exchange.cluster.clocks.ticks import next_tick
 from replicated_exchange.cluster.gaps import Gap
 from replicated_exchange.cluster.machine import system
@@ -182,7 +183,7 @@ class _Run:
         self._silent_after_s = silent_after_s
         self._has_stale_pages = asyncio.Event()
         self._is_in_doubt = asyncio.Event()
-        self._polled_s = system.monotonic()
+        self._polled_s = system.awake()
         """When the leader last reported the feed's position."""
 
     async def start(self, max_waiting_trades: int, where: str) -> None:
@@ -193,7 +194,7 @@ class _Run:
         hub = Subscriptions(Market(depth), max_waiting_trades, system.time_ns, call_soon, where)
         self.hub = hub
         hub.market.take_names(names)
-        self._polled_s = system.monotonic()
+        self._polled_s = system.awake()
         self.receiver.continue_at(depth.next_sequence_number)
         for follow in (
             self._read_names,
@@ -266,7 +267,7 @@ class _Run:
 
     async def _read_names(self, hub: Subscriptions) -> None:
         while True:
-            await asyncio.tasks.sleep(NAMES_S)
+            await poll_pause(NAMES_S)
             await self._activity.rest()
             hub.market.take_names(await self._names.read())
             if hub.market.restated:
@@ -303,7 +304,7 @@ class _Run:
                 known = revision
                 hub.market.outdate_details()
                 self._has_stale_pages.set()
-            await next_tick(POLL_S)
+            await next_poll(POLL_S)
             if revision is not None:
                 await self._activity.rest()
 
@@ -314,7 +315,7 @@ class _Run:
         while await self._is_in_doubt.wait():
             self._is_in_doubt.clear()
             if self._seems_silent() and (position := await nodes.position()):
-                self._polled_s = system.monotonic()
+                self._polled_s = system.awake()
                 receiver.announce(position)
             if receiver.missing and (first_kept := await nodes.first_kept()):
                 wanted = nodes.gaps.number_after(receiver.next_sequence_number - 1)
@@ -326,7 +327,7 @@ class _Run:
 
     def lines_heard(self) -> int:
         """The number of lines that do not count as silent."""
-        since_ns = system.monotonic_ns() - self._silent_after_s * 1e9
+        since_ns = system.awake_ns() - self._silent_after_s * 1e9
         heard = (line.last_heard_ns for line in self.receiver.counters.lines.values())
         return sum(each is not None and each > since_ns for each in heard)
 
@@ -338,7 +339,7 @@ class _Run:
         """Inform subscribers while the books may be out of date."""
         receiver, number, moved_s = self.receiver, 0, 0.0
         while True:
-            now_s = system.monotonic()
+            now_s = system.awake()
             if receiver.missing or self._seems_silent():
                 self._is_in_doubt.set()
             if not receiver.missing or receiver.next_sequence_number != number:
@@ -350,4 +351,4 @@ class _Run:
             # The lines and the gap may be those of a restored exchange.
             elif self._cluster.is_level and moved_s == now_s:
                 hub.set_delay("")
-            await next_tick(POLL_S)
+            await next_poll(POLL_S)

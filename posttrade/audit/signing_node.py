@@ -4,9 +4,11 @@ keeps their answers, and does nothing for an order or an event."""
 from __future__ import annotations
 
 import asyncio
+from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
+from replicated_exchange.cluster.clocks.routine import poll_limit
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.machine.waits import wait_at_most
 from replicated_exchange.cluster.members.access import EDGE_QUERY, TREE_QUERY
@@ -166,6 +168,7 @@ class SigningNode(Node):
 
     async def _work(self) -> None:
         wait_s = _LOOK_EVERY_S
+        limit = partial(poll_limit, until_due=lambda: self._due_s - system.monotonic())
         while True:
             self._has_requests.clear()
             for request in list(self._requests):
@@ -179,7 +182,7 @@ class SigningNode(Node):
             else:
                 wait_s = await self._step()
             if system.monotonic() < self._due_s:
-                await wait_at_most(self._has_requests, wait_s)
+                await wait_at_most(self._has_requests, wait_s, limit)
 
     async def _step(self) -> float:
         """Have the new events hashed if there are enough. Returns the time until the next look."""

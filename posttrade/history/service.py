@@ -15,6 +15,7 @@ from functools import partial
 from pathlib import Path
 from typing import Final, NamedTuple, TypeVar
 
+from replicated_exchange.cluster.clocks.routine import poll_pause
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.machine.cores import move_helper
 from replicated_exchange.cluster.server.failures import report_failure
@@ -88,6 +89,8 @@ class HistoryService:
         self._folder, self._files = folder.absolute(), Files(folder)
         self._calendar, self._is_level = calendar, is_level
         self._types = offered_types()
+        self._due_ns = 0
+        """When the files need the next look, unless the log moves."""
         self._over_before = ""
         """The database has all events of earlier dates."""
         self._days = self._failures = 0
@@ -117,12 +120,16 @@ class HistoryService:
     async def run(self) -> None:
         done: dict[str, int] = {}
         while True:
-            await asyncio.tasks.sleep(RETRY_S if self.problem else INTERVAL_S)
+            await poll_pause(RETRY_S if self.problem else INTERVAL_S, self._until_due_s)
+            self._due_ns = 0
             try:
                 await self._complete_days(done)
                 self.problem = ""
             except (Unavailable, OSError) as error:
                 self._note_failure(str(error))
+
+    def _until_due_s(self) -> float:
+        return (self._due_ns - system.time_ns()) / 1e9
 
     async def close(self) -> None:
         jobs = list(self._jobs.values())
@@ -139,8 +146,11 @@ class HistoryService:
         if len(days) != self._days:
             self._days = len(days)
             await asyncio.to_thread(self._files.keep_only, {day.date for day in days})
-        today = date_text(self._calendar().date_of(system.time_ns() - CLOCK_MARGIN_NS))
-        if days and self._over_before <= days[-1].date < today and await self._is_level():
+        calendar = self._calendar()
+        date = calendar.date_of(system.time_ns() - CLOCK_MARGIN_NS)
+        today = date_text(date)
+        has_ended = bool(days) and self._over_before <= days[-1].date < today
+        if has_ended and await self._is_level():
             self._over_before = today
             return
         for day in reversed(days):
@@ -152,6 +162,8 @@ class HistoryService:
                         await self._export(entry, missing)
                         return
                     done[day.date] = day.revision
+        if not has_ended:
+            self._due_ns = calendar.bounds(date)[1] + CLOCK_MARGIN_NS
 
     def _entry(self, day: Day, newest: Day) -> _Entry:
         files = self._files.of(day.date)

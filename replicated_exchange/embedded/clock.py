@@ -24,6 +24,9 @@ class VirtualClock:
         self._slept_ns = self._busy_ns = 0
         self._boot_ns = start_ns - _BOOTED_NS
         self.boot_id = str(start_ns)
+        self._rested_ns = 0
+        self._stopped_at_ns: int | None = None
+        """The awake time during a rest (rest.py)."""
 
     def monotonic_ns(self) -> int:
         return self._monotonic_ns
@@ -39,6 +42,20 @@ class VirtualClock:
 
     def thread_time_ns(self) -> int:
         return self._busy_ns
+
+    def awake_ns(self) -> int:
+        """The monotonic clock without the rests."""
+        return self._stopped_at_ns or self._monotonic_ns - self._rested_ns
+
+    def awake(self) -> float:
+        return (self._stopped_at_ns or self._monotonic_ns - self._rested_ns) / 1e9
+
+    def stop_awake_time(self) -> None:
+        self._stopped_at_ns = self.awake_ns()
+
+    def continue_awake_time(self) -> None:
+        self._rested_ns = self._monotonic_ns - self.awake_ns()
+        self._stopped_at_ns = None
 
     def turn(self) -> None:
         """Count one turn of the loop."""

@@ -436,7 +436,7 @@ class Exchange:
     def advance(
         self, *, days: float = 0, hours: float = 0, minutes: float = 0, seconds: float = 0
     ) -> None:
-        """Let virtual time pass, with every timer, heartbeat and simulated trader. Without
+        """Let virtual time pass, with every simulated trader and each timer that is due. Without
         simulated traders, a time above ten minutes is a `jump_to`. At the real pace, any is."""
         span = timedelta(days=days, hours=hours, minutes=minutes, seconds=seconds)
         self._check_own_clock("advance")

@@ -46,6 +46,9 @@ class Host(system.System):
             self.time_ns, self.steady_ns = clock.time_ns, clock.steady_ns
             self.monotonic, self.monotonic_ns = clock.monotonic, clock.monotonic_ns
             self.thread_time_ns = clock.thread_time_ns
+            self.awake, self.awake_ns = clock.monotonic, clock.monotonic_ns
+        if isinstance(clock, VirtualClock):
+            self.awake, self.awake_ns = clock.awake, clock.awake_ns
         if isinstance(clock, PacedClock):
             self.client_time_ns = system.real_time_ns
         self.machine_time_ns, self._clock = self.time_ns, clock
@@ -53,6 +56,8 @@ class Host(system.System):
         self.is_killed = False
         """Nothing that it does reaches others any more."""
         self.is_paused = False
+        self.is_service = False
+        """False for the user's code and for commands."""
         self.boots = 0
         """How often its machine has started again."""
         self.signal_handlers: dict[int, Callable[[], object]] = {}
@@ -85,6 +90,7 @@ class Host(system.System):
     def hurry(self) -> None:
         """Let each deadline of this host pass at once, so that it ends without waiting."""
         self.monotonic = partial(next, itertools.count(self.monotonic(), 1.0))
+        self.awake = partial(next, itertools.count(self.awake(), 1.0))
 
     # --- System ---
 

@@ -2,7 +2,7 @@
 
 It knows the host of each task, timer and connection, so that it can pause and end one service as
 the kernel does with a process. asyncio offers no hooks for that; its private names are used in this
-file and in poller.py only.
+file, in poller.py and in rest.py only.
 """
 
 from __future__ import annotations
@@ -23,12 +23,20 @@ from random import Random
 from typing import Any, Final, TypeVar, cast
 from weakref import WeakKeyDictionary, WeakValueDictionary
 
+from replicated_exchange.cluster.clocks.routine import UntilDue
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.embedded.clock import HURRY, PacedClock, VirtualClock
 from replicated_exchange.embedded.fibers import FiberPool, block, in_fiber
 from replicated_exchange.embedded.host import Host, host_of
 from replicated_exchange.embedded.poller import Poller, Ready
-from replicated_exchange.embedded.sockets import WholeReads, finish_connecting, without_pacing
+from replicated_exchange.embedded.rest import LoopRoutine, Purpose, Rest, Timer
+from replicated_exchange.embedded.sockets import (
+    WholeReads,
+    finish_connecting,
+    has_only_pong,
+    is_datagram,
+    without_pacing,
+)
 
 _LOOPBACK: Final = "127.0.0.1"
 _CLIENT_PORTS: Final = range(61_000, 65_536)
@@ -40,6 +48,10 @@ _CANCELED_TIMERS_MIN: Final = 100
 """More canceled timers than this are removed at once if they are the majority."""
 _LONGEST_WAIT_S: Final = 86_400.0
 _RESOLUTION_S: Final = 1e-9
+_SAME_ACTIVITY_S: Final = 0.05
+"""So soon after an activity, the loop saves the search for the senders of bytes."""
+_DUE: Final = (Purpose.DUE, None)
+_USER: Final = (Purpose.USER, None)
 
 T = TypeVar("T")
 
@@ -79,6 +91,10 @@ class EmbeddedLoop(asyncio.SelectorEventLoop):
         """A heap. Tuples compare in C, and timers of the same time keep their order."""
         self._timer_numbers = itertools.count()
         self._canceled_timers = 0
+        self.next_mark: tuple[Purpose, UntilDue | None] | None = None
+        """For the next timer alone. asyncio's sleep and timeout have no argument for it."""
+        self.rest = Rest(self, self.clock, self._timers) if self.clock else None
+        self.routine = LoopRoutine(self, self.rest) if self.rest else None
         self._seed = seed
         self._host_names: Counter[str] = Counter()
         self._connects: Counter[int] = Counter()
@@ -95,6 +111,7 @@ class EmbeddedLoop(asyncio.SelectorEventLoop):
 
     def new_host(self, name: str, *, repeats: bool = True) -> Host:
         """Make a host. Its random values depend on no other host."""
+        self._note_activity()
         self._host_names[name] += 1
         seed = f"{self._seed}/{name}/{self._host_names[name]}"
         chance = Random(seed) if repeats and self._seed is not None else None
@@ -132,6 +149,7 @@ class EmbeddedLoop(asyncio.SelectorEventLoop):
     @contextlib.contextmanager
     def real_pace(self) -> Iterator[None]:
         """Skip no virtual time meanwhile, because something outside this loop takes part."""
+        self._note_activity()
         self._outside_count += 1
         try:
             yield
@@ -150,6 +168,43 @@ class EmbeddedLoop(asyncio.SelectorEventLoop):
         }
         return {key.fd for key in self.poller.get_map().values()} | still_open
 
+    # --- rests ---
+
+    def run_forever(self) -> None:
+        self._note_activity()  # the user's code has run since the last call
+        super().run_forever()
+
+    def _note_activity(self) -> None:
+        if self.rest is not None:
+            self.rest.note_activity()
+
+    def is_disturbed(self) -> bool:
+        """Whether the loop must not rest: it injects a fault, something outside takes part, or the
+        user's code receives datagrams, and so sees the heartbeats of the feed."""
+        poller = self.poller
+        if poller.delay_s or poller.is_lost or self._held or self._awaits_outside():
+            return True
+        keys = poller.get_map().values()
+        return any(is_datagram(key.fd) for key in keys if not _is_service(_host_of_key(key)))
+
+    def _has_request(self, sockets: Ready) -> bool:
+        """Whether the user's code has sent something to a service."""
+        for key, _ in sockets:
+            sender = self._peer_of(self._inner._transports.get(key.fd))
+            if sender is not None and not sender.is_service and not has_only_pong(key.fd):
+                return True
+        return False
+
+    def _wake_for_requests(self, rest: Rest, sockets: Ready) -> Ready:
+        """Count a request of the user as activity. Return the sockets to serve in this turn."""
+        now_s, was_resting = self.time(), rest.began_s is not None
+        is_news = now_s > rest.active_s + _SAME_ACTIVITY_S
+        if is_news and self._has_request(sockets):
+            rest.note_activity()
+            if was_resting:
+                return []  # the overdue polls run first
+        return sockets
+
     # --- faults ---
 
     def delay_delivery(self, delay_s: Callable[[Host | None, Host | None], float] | None) -> None:
@@ -164,21 +219,25 @@ class EmbeddedLoop(asyncio.SelectorEventLoop):
                 transport = None  # a listening socket has got its descriptor
             return delay_s(self._peer_of(transport), receiver) if receiver else 0.0
 
+        self._note_activity()
         self.poller.delay_s = None if delay_s is None else of_socket
         self.poller.forget_delays()
 
     def lose_datagrams(self, is_lost: Callable[[], bool] | None) -> None:
         """Drop a datagram that arrives if is_lost() says so, from now on."""
+        self._note_activity()
         self.poller.is_lost = is_lost
 
     def break_links(self, is_broken: Callable[[Host, Host | None], bool]) -> None:
         """Close each connection for which is_broken(host of one end, host of the other) holds."""
+        self._note_activity()
         for transport, host in list(self._owners.items()):
             if is_broken(host, self._peer_of(transport)):
                 self._abort(transport, host)
 
     def pause(self, host: Host) -> None:
         """Run nothing of a host until `resume`, as after SIGSTOP."""
+        self._note_activity()
         host.is_paused = True
         self._held.setdefault(host, [])
         self._inner._ready = _Holding(self._inner._ready, self._held)
@@ -186,6 +245,7 @@ class EmbeddedLoop(asyncio.SelectorEventLoop):
 
     def resume(self, host: Host) -> None:
         """Undo `pause`."""
+        self._note_activity()
         host.is_paused = False
         self._inner._ready.extend(self._held.pop(host, ()))
         if not self._held and isinstance(self._inner._ready, _Holding):
@@ -193,6 +253,7 @@ class EmbeddedLoop(asyncio.SelectorEventLoop):
 
     def cut_off(self, host: Host) -> None:
         """Close all connections of a host, and give it no new ones."""
+        self._note_activity()
         host.is_killed = True
         host.hurry()
         self._close_links_of(lambda each: each is host)
@@ -248,9 +309,19 @@ class EmbeddedLoop(asyncio.SelectorEventLoop):
         return self._add_timer(float(when), callback, args, context)
 
     def _add_timer(self, when_s: float, callback: Any, args: Any, context: Any) -> Any:
+        mark, self.next_mark = self.next_mark, None
         self._inner._check_closed()
-        timer: Any = asyncio.TimerHandle(when_s, callback, args, self, context)
+        timer = Timer(when_s, callback, args, self, context)
         timer._scheduled = True
+        timer.planned_s = self.time()
+        if mark is None:
+            mark = _DUE if _is_service(host_of(context)) else _USER
+        timer.purpose, timer.until_due = mark
+        if (rest := self.rest) is not None and rest.began_s is not None:
+            if timer.purpose is Purpose.WORK:
+                rest.note_activity()
+            else:
+                when_s = rest.place_s(timer)
         heappush(self._timers, (when_s, next(self._timer_numbers), timer))
         return timer
 
@@ -260,6 +331,9 @@ class EmbeddedLoop(asyncio.SelectorEventLoop):
     def _run_once(self) -> None:
         """One turn, with the steps of asyncio's own."""
         inner, timers, canceled = self._inner, self._timers, self._canceled_timers
+        rest = self.rest
+        if rest is not None and not inner._ready and self.time() >= rest.try_s:
+            rest.try_to_begin()
         if canceled > _CANCELED_TIMERS_MIN and 2 * canceled > len(timers):
             timers[:] = [each for each in timers if not each[2]._cancelled]
             heapify(timers)
@@ -276,10 +350,17 @@ class EmbeddedLoop(asyncio.SelectorEventLoop):
             sockets = self._hurry(self.paced, wait_s)
         else:
             sockets = self.poller.select(wait_s)
+        if sockets and rest is not None and rest.is_possible:
+            sockets = self._wake_for_requests(rest, sockets)
         if sockets:
             inner._process_events(sockets)
         end_s = self.time() + _RESOLUTION_S
         while timers and timers[0][0] < end_s:
+            if rest is not None and _continues_user(timers[0][2]):
+                was_resting = rest.began_s is not None
+                rest.note_activity()
+                if was_resting:
+                    continue  # all timers have their own times again
             timer = heappop(timers)[2]
             timer._scheduled = False
             self._canceled_timers -= timer._cancelled
@@ -324,6 +405,7 @@ class EmbeddedLoop(asyncio.SelectorEventLoop):
 
     async def subprocess_exec(self, *arguments: Any, **options: Any) -> Any:
         transport, protocol = await super().subprocess_exec(*arguments, **options)
+        self._note_activity()
         self._children.append(transport)
         return transport, protocol
 
@@ -409,6 +491,14 @@ class _Holding(deque[asyncio.Handle]):
             return cast(asyncio.Handle, handle)
         self._held[host].append(handle)
         return asyncio.Handle(int, (), handle._loop)
+
+
+def _is_service(host: Host | None) -> bool:
+    return host is not None and host.is_service
+
+
+def _continues_user(timer: Timer) -> bool:
+    return timer.purpose is Purpose.USER and not timer._cancelled
 
 
 def _is_local(sock: socket.socket, address: Any) -> bool:

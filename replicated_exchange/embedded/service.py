@@ -35,6 +35,7 @@ class RunningService:
     ) -> None:
         self.process = process
         self.host = loop.new_host(config.full_name(process.name), repeats=repeats)
+        self.host.is_service = True
         self.service: Any = None
         """The object that the process table has made, once there is one."""
         self.has_started = False

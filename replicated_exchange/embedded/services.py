@@ -148,6 +148,8 @@ class Services:
             raise ValueError(f"there is no service {name!r}: the names are {', '.join(known)}")
         started = RunningService(self.loop, config, known[name], repeats=self._repeats)
         self.running[name], self._names[started.host] = started, name
+        if (rest := self.loop.rest) is not None and self._is_idle not in rest.idle_checks:
+            rest.idle_checks.append(self._is_idle)
         if self._on_host is not None:
             self._on_host(started.host)
         return started
@@ -213,6 +215,8 @@ class Services:
             some = [e for e in running if (e.process.kind is NODE) == are_nodes]
             await asyncio.gather(*(each.stop() for each in some))
         forget_servers()
+        if (rest := self.loop.rest) is not None and self._is_idle in rest.idle_checks:
+            rest.idle_checks.remove(self._is_idle)  # the loop may serve another exchange later
 
     def check_bugs(self) -> None:
         """Raise EmbeddedError if a service has caught a bug (cluster/server/bugs.py)."""
@@ -427,6 +431,30 @@ class Services:
             await asyncio.tasks.sleep(pause_s)
             pause_s = min(2 * pause_s, _POLL_S)
 
+    def _is_idle(self) -> bool:
+        """Whether the loop may rest (rest.py): nothing is in flight, and nothing is at fault."""
+        running = self.running.values()
+        # Spares, partitions and sites watch each other on clocks that continue during a rest.
+        config = self.config
+        has_spares = any(each.process.is_spare for each in running)
+        if has_spares or config.partitions or config.partition or config.sites.of_nodes:
+            return False
+        if not all(each.runs and each.has_started for each in running):
+            return False
+        if any(not each.has_ended for each in self._commands):
+            return False
+        if (leader := self.leader_now()) is None or leader.core.service.continuation() is not None:
+            return False
+        nodes, last_index = [*self.nodes()], leader.core.raft.journal.last_index
+        if len(nodes) != len(config.processes(NODE)):
+            return False
+        for node in nodes:
+            raft = node.core.raft
+            is_connected = len(raft.links.connected) == len(nodes) - 1
+            if raft.applied_index != last_index or not (is_connected and raft.clock.agrees):
+                return False
+        return not any(_is_at_work(each.service) for each in running)
+
     # --- jumps ---
 
     async def jump_to(self, time_ns: int, *, is_quiet: bool = False) -> None:
@@ -485,6 +513,12 @@ class Services:
             if due_ns := listing.phase_ends_ns or next_call_ns(state, listing, now_ns):
                 moments.append(max(due_ns, now_ns + 1))
         return min(moments)
+
+
+def _is_at_work(service: object) -> bool:
+    """Whether a service waits for the nodes, or has a part that tries to overcome a problem."""
+    has_problem = any(part.problem for part in getattr(service, "parts", ()))
+    return has_problem or bool(getattr(service, "pending", 0))
 
 
 def _allow_open_files() -> None:

@@ -7,10 +7,14 @@ import fcntl
 import select
 import socket
 import termios
+from collections.abc import Iterator
 from typing import Any, Final
 
 _NOTHING: Final = bytes(4)
 _SECOND_ATTEMPT_MS: Final = 200
+_PONG_HEAD: Final = b"\x8a\x80"
+_PONG_BYTES: Final = 6
+"""The head, and the four bytes of the mask (RFC 6455)."""
 _FIRST_READ_BYTES: Final = 448
 """Most messages fit into a small object of Python. asyncio asks for 256 KiB, which malloc may map
 and unmap at each read."""
@@ -31,6 +35,30 @@ def finish_connecting(link: socket.socket) -> None:
     poller = select.poll()
     poller.register(link, select.POLLOUT)
     poller.poll(_SECOND_ATTEMPT_MS)
+
+
+@contextlib.contextmanager
+def _borrowed(descriptor: int) -> Iterator[socket.socket]:
+    link = socket.socket(fileno=descriptor)
+    try:
+        yield link
+    finally:
+        link.detach()
+
+
+def is_datagram(descriptor: int) -> bool:
+    """Whether a descriptor is that of an open UDP socket."""
+    with contextlib.suppress(OSError), _borrowed(descriptor) as link:
+        return link.type == socket.SOCK_DGRAM
+    return False
+
+
+def has_only_pong(descriptor: int) -> bool:
+    """Whether the unread bytes of a socket are a client's answer to an empty WebSocket ping."""
+    with contextlib.suppress(OSError), _borrowed(descriptor) as link:
+        unread = link.recv(_PONG_BYTES + 1, socket.MSG_PEEK | socket.MSG_DONTWAIT)
+        return len(unread) == _PONG_BYTES and unread.startswith(_PONG_HEAD)
+    return False
 
 
 class WholeReads(socket.socket):

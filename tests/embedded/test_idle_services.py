@@ -52,6 +52,7 @@ def watched():
         for (owner, name), label in LABELS.items():
             patch.setattr(owner, name, counted(getattr(owner, name), label))
         with Exchange(start="2027-03-01T10:00") as exchange:
+            exchange._services.loop.rest.idle_checks.append(lambda: False)  # processes never rest
             count()
             yield exchange, count
 

@@ -12,7 +12,7 @@ from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping
 from datetime import UTC
 from typing import TYPE_CHECKING, Any, Final, NotRequired, Protocol, TypedDict
 
-from replicated_exchange.cluster.clocks.ticks import next_tick
+from replicated_exchange.cluster.clocks.routine import next_poll
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.node_status import NodeStatus
 from replicated_exchange.cluster.tools.topology import topology
@@ -136,7 +136,7 @@ class Failovers:
         """Note each change of the leader, until canceled."""
         known = self._cluster.leader_id
         while True:
-            await next_tick(WATCH_S)
+            await next_poll(WATCH_S)
             leader = self._cluster.leader_id
             if leader is not None and leader != known:
                 if known is not None:

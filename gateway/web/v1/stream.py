@@ -14,6 +14,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 from itertools import islice
+from math import inf
 from typing import Annotated, Any, Final, Literal
 
 import msgspec
@@ -488,6 +489,10 @@ class Stream:
         """Heartbeats. To be called about ten times a second."""
         if not self._is_beating:
             self._beat()
+
+    def until_heartbeat_s(self) -> float:
+        """The time until the next heartbeat is due."""
+        return next(iter(self._readers.values()), inf) - system.monotonic()
 
     def _beat(self) -> None:
         """Send the heartbeats that are due, a few in each turn of the loop. They bypass the Pacer:

@@ -1,0 +1,180 @@
+"""While nothing is in flight, virtual time goes straight to the next timer that is due."""
+
+import asyncio
+from contextlib import contextmanager
+from datetime import timedelta
+from itertools import pairwise
+
+import pytest
+from support.embedded import embedded_exchange, own_loop
+
+from replicated_exchange import Exchange
+from replicated_exchange.cluster.clocks.routine import heartbeat_pause, poll_pause
+from replicated_exchange.cluster.machine import system
+from replicated_exchange.embedded.rest import Timer
+from replicated_exchange.gateway.web.v1.stream import HEARTBEAT_S, Heartbeat
+
+pytestmark = pytest.mark.slow
+
+
+def never_rest(loop):
+    loop.rest.idle_checks.append(lambda: False)
+
+
+def rested_s(loop):
+    return loop.clock.monotonic() - loop.clock.awake()
+
+
+@contextmanager
+def new_exchange(*, rests, start="2027-03-01T10:00", **options):
+    with Exchange(start=start, seed=1, **options) as exchange:
+        if not rests:
+            never_rest(exchange._services.loop)
+        yield exchange
+        assert (rested_s(exchange._services.loop) > 1) is rests
+
+
+def test_a_rest_delays_heartbeats_and_polls_but_nothing_that_is_due():
+    times = {"heartbeat": [], "poll": [], "deadline": [], "due": []}
+
+    async def repeat(name, pause):
+        while True:
+            await pause()
+            times[name].append(round(system.monotonic() - start_s, 1))
+
+    def until_deadline_s():
+        return start_s + 20 - system.monotonic() if max(times["deadline"]) < 20 else 1_000
+
+    pauses = {
+        "heartbeat": lambda: heartbeat_pause(0.6),
+        "poll": lambda: poll_pause(2),
+        "deadline": lambda: poll_pause(2, until_deadline_s),
+        "due": lambda: asyncio.sleep(7),
+    }
+
+    async def wait():
+        host = loop.new_host("service")
+        host.is_service = True
+        loop.rest.idle_checks.append(lambda: True)
+        for name, pause in pauses.items():
+            host.start(repeat(name, pause))
+        await asyncio.sleep(30)
+
+    with own_loop() as loop:
+        start_s = loop.time()
+        loop.run(wait())
+    assert times == {
+        "heartbeat": [0.6, 1.2, 29.8],
+        "poll": [2],
+        "deadline": [2, 20, 29.2],
+        "due": [7, 14, 21, 28],
+    }
+
+
+def test_an_idle_minute_runs_few_timers(monkeypatch):
+    fired, run = [], Timer._run
+    monkeypatch.setattr(Timer, "_run", lambda timer: (fired.append(None), run(timer)))
+    counts = {}
+    with Exchange(start="2027-03-01T10:00") as exchange:
+        exchange.advance(seconds=10)
+        for rests in (True, False):
+            fired.clear()
+            exchange.advance(minutes=1)
+            counts[rests] = len(fired)
+            never_rest(exchange._services.loop)
+    assert 0 < counts[True] < counts[False] / 15
+
+
+async def kill(exchange, name):
+    await exchange.kill(name)
+
+
+async def pause(exchange, name):
+    exchange.pause(name)
+
+
+async def cut(exchange, name):
+    host = exchange.service(name).host
+    exchange.loop.delay_delivery(lambda *ends: 1_000 if host in ends else 0)
+
+
+async def failover_s(folder, fault, rests):
+    async with embedded_exchange(folder) as exchange:
+        loop = exchange.loop
+        if not rests:
+            never_rest(loop)
+        await asyncio.sleep(3)
+        old = exchange.leader_now()
+        term = old.core.raft.term
+        await asyncio.sleep(20)
+        assert (rested_s(loop) > 15) is rests
+        for node in exchange.nodes():
+            status = node.status()
+            assert (status["term"], len(node.core.raft.links.connected)) == (term, 2)
+            assert status["availability"]["uncounted_s"] == 0
+            assert status["availability"]["trading_s"] > 21
+            assert sum(status["availability"]["outage_s"].values()) < 0.5
+            assert node.core.raft.pauses.longest_s < 0.1
+        start_s = loop.time()
+        await fault(exchange, f"node-{old.node_id}")
+        while exchange.leader_now() in (None, old):  # noqa: ASYNC110
+            await asyncio.sleep(0.001)
+        took_s = loop.time() - start_s
+        loop.delay_delivery(None)
+        return took_s
+
+
+@pytest.mark.parametrize("fault", [kill, pause, cut])
+def test_a_failover_after_a_rest_takes_the_usual_time(tmp_path, fault):
+    times_s = []
+    for rests in (True, False):
+        with own_loop() as loop:
+            times_s.append(loop.run(failover_s(tmp_path / str(rests), fault, rests)))
+    # The silence counts from the last heartbeat, which may be up to one interval old.
+    assert times_s[0] == pytest.approx(times_s[1], abs=0.005 if fault is kill else 0.1)
+
+
+def test_a_stream_gets_its_heartbeats_on_time(monkeypatch):
+    sent_ms = []
+
+    def heartbeat(position, time_ms):
+        sent_ms.append(time_ms)
+        return Heartbeat(position, time_ms)
+
+    monkeypatch.setattr("replicated_exchange.gateway.web.v1.stream.Heartbeat", heartbeat)
+    with new_exchange(rests=True) as exchange:
+        trader = exchange.trader()
+        trader.buy("AAPL", 1, "90.00")
+        exchange.advance(minutes=2)
+        assert trader.is_connected
+    pauses_s = [(b - a) / 1_000 for a, b in pairwise(sent_ms)]
+    assert len(pauses_s) >= 22
+    assert all(HEARTBEAT_S - 0.002 <= each <= HEARTBEAT_S + 0.11 for each in pauses_s)
+
+
+def opening(*, rests):
+    """An auction and an expiry fall into idle minutes."""
+    settings = {"trading_day.enabled": True}
+    with new_exchange(rests=rests, start="2027-03-01T09:29:30", settings=settings) as exchange:
+        seller, buyer = exchange.trader("ACC1"), exchange.trader("ACC2")
+        seller.sell("AAPL", 10, "100.00")
+        buyer.buy("AAPL", 10, "100.00")
+        expiry = (exchange.now + timedelta(seconds=50)).replace(microsecond=0)
+        short = buyer.buy("MSFT", 1, "99.00", expire_time=expiry)
+        exchange.advance(seconds=65)
+        seller.sell("AAPL", 5, "100.10")
+        buyer.buy("AAPL", 5, "100.10")
+        exchange.advance(seconds=30)
+        assert not short.is_open
+        events = [(each["time_ns"], each["event"]) for each in exchange.events(200)]
+        return events, buyer.candles("AAPL", "1m"), buyer.cash(), buyer.position("AAPL")
+
+
+def test_a_run_has_the_same_results_with_and_without_rests():
+    events, *others = rested = opening(rests=True)
+    assert opening(rests=True) == rested
+    waited_events, *waited_others = opening(rests=False)
+    assert others == waited_others
+    assert [event for _, event in events] == [event for _, event in waited_events]
+    for (time_ns, _), (waited_ns, _) in zip(events, waited_events, strict=True):
+        assert abs(time_ns - waited_ns) < 5_000_000
