@@ -97,11 +97,3 @@ OPERATOR_COMMANDS: Final = tuple(
 """The commands that only operators may submit."""
 FIELDS: Final = {kind: each.__struct_fields__ for kind, each in _ARRAYS.items()}
 """The names of the fields after the kind, with the optional ones."""
-LENGTHS: Final = {
-    kind: range(
-        len(each.__struct_fields__) - len(each.__struct_defaults__) + 1,
-        len(each.__struct_fields__) + 2,
-    )
-    for kind, each in _ARRAYS.items()
-}
-"""The numbers of fields that a command of each kind may have, including its kind."""

@@ -27,9 +27,10 @@ from replicated_exchange.oms.events import (
 )
 from replicated_exchange.oms.events.codes import ChangeEnding
 from replicated_exchange.oms.handlers.accounts import RefusedError
+from replicated_exchange.oms.handlers.conversion import PlainHandler
 from replicated_exchange.oms.operators import persons, rules_4
 from replicated_exchange.oms.operators.changes import Change, adopted
-from replicated_exchange.oms.operators.declaration import Handler, OperatorCommand, Sender
+from replicated_exchange.oms.operators.declaration import OperatorCommand, Sender
 from replicated_exchange.oms.operators.outcomes import result_of
 from replicated_exchange.oms.operators.reach import check_reach, pass_on, share_members
 from replicated_exchange.oms.refusals import refusal_event
@@ -100,7 +101,7 @@ def without_approval(
 
 
 def with_overtaking(
-    table: Declared, handler: Handler, state: ExchangeState, command: Command
+    table: Declared, handler: PlainHandler, state: ExchangeState, command: Command
 ) -> list[Event]:
     """Apply a request of a firm's risk user or of the KYC provider, which never waits. If it takes
     effect, its first event has the equivalent operator command, and the proposals that would undo

@@ -18,7 +18,6 @@ from replicated_exchange.oms.wire import Record
 C = TypeVar("C", bound=Record)
 """The class of a command."""
 
-Handler: TypeAlias = Callable[[ExchangeState, Command], list[Event]]
 Survey: TypeAlias = Callable[[ExchangeState, C, Findings, int], tuple[Findings, int, bool]]
 """Takes the findings so far and a number of units, and visits the next accounts for about so many.
 Returns the findings, the units that it has used, and whether it has visited all accounts."""
