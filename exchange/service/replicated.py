@@ -193,7 +193,9 @@ class ExchangeService(Service):
         int(CommandKind.NOTE_IDENTITIES): NewCommand(6),
         int(CommandKind.SET_ROUTING): NewCommand(6, earlier_fields=4),
         int(CommandKind.FILL_CHILD): NewCommand.with_optional_fields(6, earlier_fields=7),
-        int(CommandKind.CORRECT_CHILD_FILL): NewCommand(6, substitute=_as_empty_fill),
+        int(CommandKind.CORRECT_CHILD_FILL): NewCommand.with_optional_fields(
+            8, earlier_fields=8, before=NewCommand(6, substitute=_as_empty_fill)
+        ),
         int(CommandKind.CORRECT_FILL): NewCommand(6),
         int(CommandKind.WORK_CASE): NewCommand(6),
         int(CommandKind.ADD_USER): NewCommand(6, earlier_fields=6),

@@ -33,9 +33,16 @@ from replicated_exchange.gateway.router.initiator import Initiator
 from replicated_exchange.gateway.router.prices import VenuePrices
 from replicated_exchange.gateway.router.settings import VenueSettings
 from replicated_exchange.matching.types import BUY
-from replicated_exchange.oms.commands import Command, CommandKind
+from replicated_exchange.oms.commands import (
+    Command,
+    CommandKind,
+    EndChild,
+    FullCorrectChildFill,
+    FullFillChild,
+)
 from replicated_exchange.oms.events.routing import OF_THE_ROUTER, child_prefix
 from replicated_exchange.oms.price import format_price
+from replicated_exchange.oms.wire import trimmed
 from replicated_exchange.protocols.fix import (
     FixMessage,
     format_utc_timestamp,
@@ -211,8 +218,9 @@ class VenueChildren:
             self._unanswered.extend((self._submit(each), report.seq) for each in report.commands)
             self._reports.popleft()
 
-    def _command(self, kind: CommandKind, child_id: int, *values: int | str) -> Command:
-        return int(kind), OF_THE_ROUTER, self._venue.name, child_id, *values
+    def _end(self, child_id: int, cum_qty: int = 0, cum_value: int = 0) -> Command:
+        venue = self._venue.name
+        return EndChild(CommandKind.END_CHILD, OF_THE_ROUTER, venue, child_id, cum_qty, cum_value)
 
     # --- to the venue -----------------------------------------------------------------------------
 
@@ -241,7 +249,7 @@ class VenueChildren:
             if self.store.next_out > next_out:
                 return
         self._counters.children_returned += 1
-        self._submit(self._command(CommandKind.END_CHILD, child.child_id, 0, 0))
+        self._submit(self._end(child.child_id))
         del self.open[child.child_id]
 
     def _send(self, child: Child, now_ns: int) -> None:
@@ -313,7 +321,7 @@ class VenueChildren:
             return []
         why = printable(message.get(58) or "")
         logger.warning("%s refuses child order %d: %s", self._venue.name, child.child_id, why)
-        return [self._command(CommandKind.END_CHILD, child.child_id, 0, 0)]
+        return [self._end(child.child_id)]
 
     def _child_id_in(self, message: FixMessage) -> int | None:
         name = message.get(41) or message.get(11) or ""
@@ -340,14 +348,23 @@ class VenueChildren:
         if cum_qty is None or not self._is_final(child_id, message, is_status):
             return commands
         value = _value_of(cum_qty, get(6) or "") if is_status else 0
-        return [*commands, self._command(CommandKind.END_CHILD, child_id, cum_qty, value)]
+        return [*commands, self._end(child_id, cum_qty, value)]
 
     def _fill(self, child_id: int, message: FixMessage) -> Command:
         if problem := self._problem_of(child_id, message, (17, 32, 31, 14)):
             return self._unreadable(child_id, message, problem)
-        cum_qty = parse_quantity(message.get(14) or "") or 0
-        fill = _exec_id(message, 17), *_shares_and_price(message), cum_qty
-        return self._command(CommandKind.FILL_CHILD, child_id, *fill)
+        quantity, price = _shares_and_price(message)
+        fill = FullFillChild(
+            CommandKind.FILL_CHILD,
+            session=OF_THE_ROUTER,
+            venue=self._venue.name,
+            child_id=child_id,
+            exec_id=_exec_id(message, 17),
+            quantity=quantity,
+            price=price,
+            cum_qty=parse_quantity(message.get(14) or "") or 0,
+        )
+        return trimmed(fill)
 
     def _correction(self, child_id: int, message: FixMessage, is_bust: bool) -> Command:
         """LastQty(32) of a bust is that of its fill, if the venue sends it at all."""
@@ -355,17 +372,35 @@ class VenueChildren:
             child_id, message, (17, 19) if is_bust else (17, 19, 32, 31)
         ):
             return self._unreadable(child_id, message, problem)
-        names = _exec_id(message, 17), _exec_id(message, 19)
-        values = (0, 0) if is_bust else _shares_and_price(message)
+        last_qty, price = _shares_and_price(message)
         cum_qty = parse_quantity(message.get(14) or "")
-        stated = -1 if cum_qty is None else cum_qty, _shares_and_price(message)[0]
-        return self._command(CommandKind.CORRECT_CHILD_FILL, child_id, *names, *values, *stated)
+        return FullCorrectChildFill(
+            CommandKind.CORRECT_CHILD_FILL,
+            session=OF_THE_ROUTER,
+            venue=self._venue.name,
+            child_id=child_id,
+            exec_id=_exec_id(message, 17),
+            exec_ref_id=_exec_id(message, 19),
+            quantity=0 if is_bust else last_qty,
+            price=0 if is_bust else price,
+            cum_qty=-1 if cum_qty is None else cum_qty,
+            last_qty=last_qty,
+        )
 
     def _unreadable(self, child_id: int, message: FixMessage, problem: str) -> Command:
         """The state machine refuses it, and that calls an operator. It has no shares, because rules
         5 do not read the problem."""
-        fill = _exec_id(message, 17), 0, 0, 0, problem
-        return self._command(CommandKind.FILL_CHILD, child_id, *fill)
+        return FullFillChild(
+            CommandKind.FILL_CHILD,
+            session=OF_THE_ROUTER,
+            venue=self._venue.name,
+            child_id=child_id,
+            exec_id=_exec_id(message, 17),
+            quantity=0,
+            price=0,
+            cum_qty=0,
+            problem=problem,
+        )
 
     def _problem_of(self, child_id: int, message: FixMessage, tags: tuple[int, ...]) -> str:
         """Why a report with these required fields cannot be about this child, or ""."""

@@ -112,13 +112,11 @@ class EndChild(NamedTuple):
     cum_value: int
 
 
-class CorrectChildFill(NamedTuple):
+@named_tuple
+class CorrectChildFill(Fields):
     """A venue has given the fill with the ExecID `exec_ref_id` other shares or another price, or
     has busted it, if `quantity` is 0. Answered as CorrectFill, or by VenueReportRefused. Ignored if
-    the fill has these values already.
-
-    The command may end with the venue's CumQty(14) after the change (-1: none) and its LastQty(32).
-    They identify a fill that was booked from a status or by an operator, without its ExecID."""
+    the fill has these values already."""
 
     kind: int
     session: str
@@ -128,6 +126,16 @@ class CorrectChildFill(NamedTuple):
     exec_ref_id: str
     quantity: int
     price: int
+
+
+@named_tuple
+class FullCorrectChildFill(CorrectChildFill):
+    """`cum_qty` is the venue's CumQty(14) after the change (-1: none), and `last_qty` its
+    LastQty(32). They identify a fill that was booked from a status or by an operator, and therefore
+    has no ExecID."""
+
+    cum_qty: int | None = None
+    last_qty: int | None = None
 
 
 class CorrectFill(NamedTuple):

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from itertools import islice
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, TypeAlias
 
 from replicated_exchange.matching.types import BUY
 from replicated_exchange.oms import wire
@@ -17,6 +17,7 @@ from replicated_exchange.oms.commands import (
     Command,
     CommandKind,
     EndChild,
+    FullCorrectChildFill,
     FullFillChild,
 )
 from replicated_exchange.oms.events import (
@@ -50,39 +51,19 @@ _MOST_WAITING: Final = 200
 """Children whose reports wait with a correction, and such reports of one child."""
 
 
-class _StatedCorrection(NamedTuple):
-    """CorrectChildFill with the venue's CumQty(14) and LastQty(32). It has both or neither."""
-
-    kind: int
-    session: str
-    venue: str
-    child_id: int
-    exec_id: str
-    exec_ref_id: str
-    quantity: int
-    price: int
-    cum_qty: int | None = None
-    last_qty: int | None = None
-
-
-Report: TypeAlias = FullFillChild | EndChild | _StatedCorrection
+Report: TypeAlias = FullFillChild | EndChild | FullCorrectChildFill
 
 _READERS: Final[dict[int, Callable[[Command], Report]]] = {
     CommandKind.FILL_CHILD: wire.reader(FullFillChild),
     CommandKind.END_CHILD: wire.reader(EndChild),
-    CommandKind.CORRECT_CHILD_FILL: wire.reader(_StatedCorrection),
+    CommandKind.CORRECT_CHILD_FILL: wire.reader(FullCorrectChildFill),
 }
 REPORT_KINDS: Final = tuple(_READERS)
 
 
 def read_report(command: Command) -> Report:
     """Raises ValueError for a wrong number of fields."""
-    report = _READERS[command[0]](command)
-    if isinstance(report, _StatedCorrection) and (report.cum_qty is None) != (
-        report.last_qty is None
-    ):
-        raise ValueError(f"too few or too many values to unpack in {command!r}")
-    return report
+    return _READERS[command[0]](command)
 
 
 def take_report(state: ExchangeState, command: Command) -> list[Event]:
@@ -95,7 +76,7 @@ def take_report(state: ExchangeState, command: Command) -> list[Event]:
         return []
     child_id = report.child_id
     waiting = state.venue_fills.waiting
-    is_correction = isinstance(report, _StatedCorrection)
+    is_correction = isinstance(report, FullCorrectChildFill)
     if child_id not in waiting and (not is_correction or _can_correct(state, child_id)):
         return _judge(state, venue, report)
     if len(waiting) >= _MOST_WAITING or len(waiting.get(child_id, ())) >= _MOST_WAITING:
@@ -176,7 +157,7 @@ def _problem_of_place(child: Child, filled: FilledChild | None, quantity: int, c
 
 
 def _correct_child_fill(
-    state: ExchangeState, venue: Venue, report: _StatedCorrection
+    state: ExchangeState, venue: Venue, report: FullCorrectChildFill
 ) -> list[Event]:
     child_id, exec_id, exec_ref_id = report.child_id, report.exec_id, report.exec_ref_id
     quantity, price = report.quantity, report.price
@@ -213,7 +194,9 @@ def _correct_child_fill(
     return refused(venue, child_id, exec_id, quantity, price, problem)
 
 
-def _changed_fill(child: FilledChild, fills: list[Fill], report: _StatedCorrection) -> Fill | None:
+def _changed_fill(
+    child: FilledChild, fills: list[Fill], report: FullCorrectChildFill
+) -> Fill | None:
     """The one of these fills to which a report gives its shares. Such a fill may stand for
     several of the venue, so the venue's CumQty(14) must show that the report is about all of it."""
     if report.cum_qty is None:

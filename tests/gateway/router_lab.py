@@ -8,7 +8,10 @@ from collections import Counter, deque
 from pathlib import Path
 
 from replicated_exchange.clients.fix_client import SentMessages
+from replicated_exchange.cluster.client_port.submissions import reader_of
+from replicated_exchange.cluster.codec import pack_commands
 from replicated_exchange.cluster.settings import Address
+from replicated_exchange.exchange.service.replicated import ExchangeService
 from replicated_exchange.gateway.fix.session_layer.session import (
     FixSession,
     LogonReceived,
@@ -139,6 +142,7 @@ class Lab:
         return [each for each in self.events if type(each).__name__ == name]
 
     def _submit(self, command) -> int:
+        reader_of(ExchangeService)(pack_commands([command]))  # a leader cuts off any other sender
         self._submitted += 1
         self._commands.append((command, self._submitted))
         return self._submitted

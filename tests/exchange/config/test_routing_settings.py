@@ -9,7 +9,14 @@ from pathlib import Path
 
 import pytest
 
-from replicated_exchange.cluster.codec import OPERATE, ClientFrame, encode_batch, pack_commands
+from replicated_exchange.cluster.client_port.submissions import reader_of
+from replicated_exchange.cluster.codec import (
+    OPERATE,
+    ClientFrame,
+    encode_batch,
+    pack_commands,
+    unpack_commands,
+)
 from replicated_exchange.cluster.members.access import Denied, Grant, Role, check_submission
 from replicated_exchange.cluster.replication.replica import Replica
 from replicated_exchange.cluster.replication.upgrades import TooNew, Upgrades
@@ -22,7 +29,7 @@ from replicated_exchange.exchange.config.settings import first_commands, first_g
 from replicated_exchange.exchange.config.warnings import exchange_warnings
 from replicated_exchange.exchange.service.replicated import ExchangeService as Service
 from replicated_exchange.exchange.service.user_access import UserAccess
-from replicated_exchange.oms.commands import CommandKind
+from replicated_exchange.oms.commands import CommandKind, FullCorrectChildFill
 from replicated_exchange.oms.events import EventKind
 from replicated_exchange.oms.events.routing import OF_THE_ROUTER
 from replicated_exchange.oms.operators.routing import routing_facts, routing_metrics
@@ -85,6 +92,26 @@ def test_a_new_exchange_with_a_round_lot_has_its_venues_under_both_rules(rules, 
     given = pack_commands([(OPERATE, "ann", "", routing_command(config.routing, config.venues))])
     with pytest.raises(TooNew, match="upgrade --finish") if rules == 5 else nullcontext():
         upgrades.admitted(given, 1)
+
+
+@pytest.mark.parametrize(
+    ("rules", "kind", "length"),
+    [
+        (5, CommandKind.FILL_CHILD, 7),
+        (7, CommandKind.CORRECT_CHILD_FILL, 8),
+        (8, CommandKind.CORRECT_CHILD_FILL, 10),
+    ],
+)
+def test_a_venues_bust_enters_the_log_in_a_form_that_all_nodes_know(rules, kind, length):
+    replica = Replica(Service())
+    replica.apply(1, 1, encode_batch(1, [], rules))
+    bust = FullCorrectChildFill(
+        CommandKind.CORRECT_CHILD_FILL, "router=venues", "B", 1, "X2", "X1", 0, 0, 20, 40
+    )
+    sent = pack_commands([bust])
+    reader_of(Service)(sent)
+    [logged] = unpack_commands(Upgrades(replica, None, None).admitted(sent, 1))
+    assert (logged[0], len(logged)) == (kind, length)
 
 
 @pytest.mark.parametrize(
