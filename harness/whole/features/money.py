@@ -19,6 +19,7 @@ from replicated_exchange.oms import events as e
 from replicated_exchange.oms.accounts.limits import AccountType
 from replicated_exchange.oms.events import EventKind
 from replicated_exchange.oms.events.table import decode
+from replicated_exchange.oms.wire import read
 
 
 class Books(Client):
@@ -110,8 +111,8 @@ async def _repeat_and_reverse(world: World) -> None:
 
 
 def _bookings(world: World) -> list[e.AccountBooked]:
-    events = (decode(values) for *_, values in world.events)
-    return [each for each in events if isinstance(each, e.AccountBooked)]
+    originals = (each for *_, each in world.events if each[0] == EventKind.ACCOUNT_BOOKED)
+    return [read(e.AccountBooked, each) for each in originals]
 
 
 @view

@@ -57,7 +57,7 @@ async def the_ledger(world: World) -> Rows:
     moved: Counter[tuple[str, str]] = Counter()
     for *_, values in world.events:
         event = decode(values)
-        if isinstance(event, e.AccountBooked):
+        if isinstance(event, e.AccountBooked) and not isinstance(event, e.BookingReported):
             moved[event.account, ""] += event.amount
             moved[event.account, event.symbol] += event.quantity
         elif isinstance(event, e.OrderExecuted | e.OrderExecutedAway | e.ExecutionBusted):
