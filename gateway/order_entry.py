@@ -46,15 +46,22 @@ class BaseOrderEntry(ABC, Generic[Settings]):
     """All sessions of one gateway. Everything runs on one event loop and nothing blocks."""
 
     __slots__ = (
-        "__dict__", "__weakref__", "_observe_latency_s", "_outage", "_queue", "clock_ns",
-        "is_abandoned", "last_event_seq", "settings",
-    )  # fmt: skip
+        "__dict__",
+        "__weakref__",
+        "clock_ns",
+        "is_abandoned",
+        "last_event_seq",
+        "observe_latency_s",
+        "outage",
+        "queue",
+        "settings",
+    )
 
     clients_field: str
     """The field of `settings` that holds the clients by name."""
     needs_all_past_events: bool
     """Whether a reload is refused when the nodes no longer keep some of them."""
-    _queue: ClusterClient
+    queue: ClusterClient
 
     def __init__(
         self,
@@ -75,14 +82,14 @@ class BaseOrderEntry(ABC, Generic[Settings]):
         self.is_abandoned = False
         self.removed: set[str] = set()
         """Clients that have left the file since the start. They cannot log on."""
-        self._observe_latency_s = observe_latency_s
+        self.observe_latency_s = observe_latency_s
         self._passwords = PasswordChecks(clock_ns, run_aside or a_turn_later(call_soon))
-        self._outage = OutageMonitor()
-        self._read_ahead = ReadAhead()
+        self.outage = OutageMonitor()
+        self.read_ahead = ReadAhead()
 
     def attach(self, queue: ClusterClient) -> None:
         """Set the command queue. Call it once, before anything else."""
-        self._queue = queue
+        self.queue = queue
         queue.on_invalid = self.on_invalid
 
     def on_invalid(self, number: int, problem: str) -> None:
@@ -105,7 +112,7 @@ class BaseOrderEntry(ABC, Generic[Settings]):
     def try_close(self, name: str, gateway_id: str) -> bool:
         """Submit CloseSession; False if the queue is full."""
         try:
-            self._queue.submit(CloseSession(int(CommandKind.CLOSE_SESSION), name, gateway_id))
+            self.queue.submit(CloseSession(int(CommandKind.CLOSE_SESSION), name, gateway_id))
         except QueueFull:
             return False
         return True

@@ -1,13 +1,13 @@
 """The FIX gateway without its sockets: sessions on one side, the cluster on the other.
 
     35=D  take() -> FixSession.receive() -> Backend.deliver() -> a command in the queue
-    35=8  on_batch() -> Backend.on_event() -> FixSession.send() -> _flush() -> the connection
+    35=8  on_batch() -> Backend.on_event() -> FixSession.send() -> flush() -> the connection
 
 OrderEntry has what all FIX gateways share: connections, stores and timers. Its Backend decides what
 requests and events mean (parts.py), and logons.py has the way from a Logon to its answer.
 
 The compiled core does the same for most orders and reports, many in one call: take_frequent() and
-_report_frequent(). It stops at a message or event that it does not know, and continues behind it.
+report_frequent(). It stops at a message or event that it does not know, and continues behind it.
 The methods marked `native.twin` run in C altogether while nothing unusual happens.
 
 Exactly once, in: a command carries the MsgSeqNum it came with, and the replicated state remembers
@@ -32,7 +32,7 @@ from pathlib import Path
 from typing import Final, Unpack, final
 
 from replicated_exchange import native
-from replicated_exchange.cluster.client import ClusterClient, EventBatch
+from replicated_exchange.cluster.client import EventBatch
 from replicated_exchange.cluster.codec import FROM_OLDEST_EVENT
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.machine.folders import make_folder
@@ -134,15 +134,20 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
     """All FIX sessions of one gateway."""
 
     __slots__ = (
-        "_audience", "_periods", "_report_templates", "_stalled", "_waiting", "counters",
-        "receipt_ns", "sessions",
-    )  # fmt: skip
+        "_periods",
+        "_report_templates",
+        "audience",
+        "counters",
+        "receipt_ns",
+        "sessions",
+        "stalled",
+        "waiting",
+    )
 
     clients_field = "sessions"
     needs_all_past_events = False
     has_lost_power = False
     """Whether a failure of the machine has made old copies of the stores (power_failures.py)."""
-    queue: ClusterClient
 
     def __init__(
         self,
@@ -167,9 +172,9 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
         self.write_buffer_bytes = settings.write_buffer_bytes
         self.counters = Counters()
         self.traffic: Traffic = self.counters
-        self._stalled: dict[Connection, None] = {}
+        self.stalled: dict[Connection, None] = {}
         """The connections whose next message waits. A dict keeps them in their order."""
-        self._waiting: dict[ClientSession, None] = {}
+        self.waiting: dict[ClientSession, None] = {}
         """The sessions with unanswered commands, which include those that are being opened."""
 
         self._transact_times = UtcTimestampCache()
@@ -193,11 +198,8 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
 
         self.sessions: dict[str, ClientSession] = {}
         self.turns: Turns[ClientSession] = Turns()
-        self._audience: dict[str, list[ClientSession]] = {}
+        self.audience: dict[str, list[ClientSession]] = {}
         """Trading session -> the client sessions that receive its events."""
-        # The parts share these objects with the twins, which read the private names.
-        self.stalled, self.waiting, self.outage = self._stalled, self._waiting, self._outage
-        self.read_ahead, self.observe_latency_s = self._read_ahead, self._observe_latency_s
 
         self.logons = Logons(self)
         self.backend = backend(self)
@@ -237,7 +239,7 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
             if comp_id in stores:
                 self._add_session(comp_id, client, stores[comp_id])
             self.sessions[comp_id].settings = client
-        self.audience = self._audience = audience_of(
+        self.audience = audience_of(
             (self.sessions[name], self.backend.owners(each))
             for name, each in settings.sessions.items()
         )
@@ -294,10 +296,6 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
     @property
     def queue_capacity(self) -> int:
         return (self.recorder or self.backend).queue_capacity
-
-    def attach(self, queue: ClusterClient) -> None:
-        super().attach(queue)
-        self.queue = queue
 
     def close_left_open(self) -> None:
         """Close sessions that a killed gateway left open. Call it when the cluster is ready, before
@@ -371,8 +369,8 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
         self.follow_schedule(now_ns)
         self._report_past(past, now_ns)
         for session in self.sessions.values():
-            self._flush(session, now_ns)
-        self.waiting_positions.remove(self._audience, HOME)
+            self.flush(session, now_ns)
+        self.waiting_positions.remove(self.audience, HOME)
         if self.backend.has_one_log:
             # These sessions were absent when close_left_open() ran.
             for name in returning:
@@ -400,7 +398,7 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
                 continue  # a batch will bring it
             times = self.times(time_ns, now_ns)
             owner = owner_of(event)
-            for session in self._audience[owner]:
+            for session in self.audience[owner]:
                 if positions.is_needed(session.settings, owner, event_seq, self._started_at):
                     self.front.on_event(session, event_seq, event, times, is_past=True)
 
@@ -426,7 +424,7 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
             if inbox:
                 self._requests.take_frequent(connection, inbox)
         if connection.session is not None:
-            self._flush(self.sessions[connection.session.peer], self.clock_ns())
+            self.flush(self.sessions[connection.session.peer], self.clock_ns())
 
     def _accept(self, connection: Connection, message: FixMessage, received_ns: int) -> bool:
         """Process a message. Returns False if it must wait."""
@@ -443,17 +441,17 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
             return False  # the answer to the Logon drains the connection
         session = self.sessions[fix.peer]
         if not self.backend.admits(session, message):
-            self._stalled[connection] = None
+            self.stalled[connection] = None
             return False
 
         # A Logout waits for the answers to earlier requests, so the client gets their reports.
         is_early = session.unanswered.count > 0 and message.msg_type == LOGOUT
-        if session.waits and self.backend.is_read_ahead(session) and not self._outage.is_long:
+        if session.waits and self.backend.is_read_ahead(session) and not self.outage.is_long:
             # Reading ahead must not turn a burst into rejections, so a request waits for its limit.
             received_ns = connection.restart_arrival()
             is_early |= self._exceeds_a_limit(session, message, received_ns)
         if is_early or self.front.is_full(session):
-            self._stalled[connection] = None
+            self.stalled[connection] = None
             self.counters.pauses += 1
             return False
 
@@ -490,7 +488,7 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
                 session = self.sessions[fix.peer]
                 # The store must count this message: after a restore, a Logon can continue only
                 # with the exact next number.
-                self._flush(session, self.clock_ns())
+                self.flush(session, self.clock_ns())
                 if fix.has_sent_all:
                     session.receipt.take_logout()
             connection.flush(self.clock_ns())
@@ -517,7 +515,7 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
     def on_invalid(self, number: int, problem: str) -> None:
         """Reject the request of a command that the leader does not take. No flush is needed,
         because the batch that answers the command does that."""
-        for session in self._waiting:
+        for session in self.waiting:
             seq = session.unanswered.seq_of(number)
             if seq:
                 answer = Answer(REJECT, encode_body([(45, seq), (58, NOT_ENTERED)]))
@@ -529,7 +527,7 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
         self.send(session, answer.msg_type, answer.body, sending_time, answered_seq=seq)
 
     @native.twin
-    def _flush(self, session: ClientSession, now_ns: int) -> None:
+    def flush(self, session: ClientSession, now_ns: int) -> None:
         """Write this turn's messages to the store, then to the connection."""
         store = session.store
         # Stop before the first message with an unanswered command: a crash may lose that command,
@@ -564,13 +562,13 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
         self.counters.batches += 1
         self.counters.events += len(batch.events)
         touched: dict[ClientSession, None] = {}
-        for session, events in events_by_reader(batch.events, self._audience).items():
+        for session, events in events_by_reader(batch.events, self.audience).items():
             touched[session] = None
             self._on_events(session, events, 0, batch.time_ns, now_ns)
         self.last_event_seq = batch.last_event_seq
 
         # The answers follow the events, so a request counts as processed only with its reports.
-        for session in list(self._waiting):
+        for session in list(self.waiting):
             is_opening = session.opening is not None
             if not is_opening and session.unanswered.are_all_after(batch.answered):
                 continue
@@ -578,9 +576,9 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
             if is_opening or not session.waits:
                 self._on_answered(session, batch.answered, now_ns)
         for session in touched:
-            self._flush(session, now_ns)
-        if self._stalled:
-            self._resume_stalled()
+            self.flush(session, now_ns)
+        if self.stalled:
+            self.resume_stalled()
 
     def _on_events(
         self, session: ClientSession, events: Numbered, place: int, time_ns: int, now_ns: int
@@ -588,7 +586,7 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
         """Process the events of a session from index `place` on, which happened at `time_ns`."""
         count = len(events)
         times = None  # formatting them costs time, and the core may report all events
-        while (place := self._report_frequent(session, events, place, time_ns, now_ns)) < count:
+        while (place := self.report_frequent(session, events, place, time_ns, now_ns)) < count:
             event_seq, event = events[place]
             place += 1
             times = times or self.times(time_ns, now_ns)
@@ -599,7 +597,7 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
                 session.waits = kind == _SESSION_WAITS and is_own
                 if not session.waits:
                     session.logon_has_passed = False
-                    self._read_ahead.end(session)
+                    self.read_ahead.end(session)
             elif kind == _LOGON_PASSED:
                 session.logon_has_passed = True
             elif session.opening is None:
@@ -611,7 +609,7 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
         return Times(format_utc_timestamp(now_ns), self._transact_times.format(time_ns))
 
     @native.twin
-    def _report_frequent(
+    def report_frequent(
         self, session: ClientSession, events: Numbered, place: int, time_ns: int, now_ns: int
     ) -> int:
         """Let the compiled core report the events from index `place` on, as on_event() would.
@@ -629,7 +627,7 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
         now_ns: int,
         partition: int,
     ) -> int:
-        """As _report_frequent(), for any partition of a common session."""
+        """As report_frequent(), for any partition of a common session."""
         if not session.version:
             return place  # send() decides it
         if session.settings.copied_accounts:
@@ -666,29 +664,26 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
         if not session.waits:
             first_received_ns = session.unanswered.answer(answered)
             if first_received_ns:
-                self._observe_latency_s((now_ns - first_received_ns) / NS_PER_SECOND)
+                self.observe_latency_s((now_ns - first_received_ns) / NS_PER_SECOND)
         if session.opening is not None and session.opening <= answered:
-            self._flush(session, now_ns)  # the messages that are numbered before the Logon's answer
+            self.flush(session, now_ns)  # the messages that are numbered before the Logon's answer
             connection = session.connection  # the session forgets it if the Logon is refused
             self.logons.decide(session, now_ns)
-            self._flush(session, now_ns)
+            self.flush(session, now_ns)
             if connection is not None:
                 connection.drain()  # the messages behind the Logon have waited
         if not session.unanswered.count and session.opening is None:
-            self._waiting.pop(session, None)
+            self.waiting.pop(session, None)
 
-    def _resume_stalled(self) -> None:
+    def resume_stalled(self) -> None:
         """Offer the waiting messages again, of each connection that has room now."""
         if self.front.is_full():
             return
-        for connection in list(self._stalled):  # drain() may stall a connection again
+        for connection in list(self.stalled):  # drain() may stall a connection again
             fix = connection.session
             if fix is None or not self.front.is_full(self.sessions[fix.peer]):
-                self._stalled.pop(connection, None)
+                self.stalled.pop(connection, None)
                 connection.drain()
-
-    # The twins know these methods by their private names.
-    flush, report_frequent, resume_stalled = _flush, _report_frequent, _resume_stalled
 
     # ---- time ----
 
@@ -711,8 +706,8 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
             if session.connection is not None:
                 self._on_time_of(session, session.connection, now_ns)
         self._admission.on_time(now_ns)
-        if self._stalled:  # a rate limit may have room again
-            self._resume_stalled()
+        if self.stalled:  # a rate limit may have room again
+            self.resume_stalled()
         self.backend.write_progress()
         self.backend.follow_cluster(now_ns)
         self._retention.tick(self.sessions.values(), self.settings, now_ns)
@@ -755,7 +750,7 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
         if fix.state is SessionState.OPENING and now_ns - session.opening_since_ns > timeout_ns:
             ended = fix.turn_away(_STILL_WAITS if session.waits else NOT_REACHED)
         self.act(session, ended, now_ns)
-        self._flush(session, now_ns)
+        self.flush(session, now_ns)
 
     def _is_receipt_due(self, session: ClientSession, now_ns: int) -> bool:
         """Whether to ask the client for a proof of the reports that it has (receipts.py)."""
@@ -789,7 +784,7 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
     def connection_lost(self, connection: Connection) -> None:
         """The socket is gone."""
         self._admission.leave(connection)
-        self._stalled.pop(connection, None)
+        self.stalled.pop(connection, None)
         fix, connection.session = connection.session, None
         if fix is None:
             return
@@ -815,7 +810,7 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
         """Send the last messages of a session that has ended and close its connection."""
         connection = session.connection
         if connection is not None:
-            self._flush(session, now_ns)
+            self.flush(session, now_ns)
             session.note_unsent()
             connection.finish(now_ns, is_logged_out=ended.is_logged_out)
             session.leaving = connection
@@ -842,7 +837,7 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
         # No Logon will be answered now, so the events that were held for it are stored.
         now_ns = self.clock_ns()
         self.logons.report_held(session, now_ns)
-        self._flush(session, now_ns)
+        self.flush(session, now_ns)
         if session.is_open_in_cluster:
             self.backend.close_in_cluster(session)
 
@@ -946,7 +941,7 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
             if self.is_abandoned:
                 session.store.abandon()
             else:
-                self._flush(session, self.clock_ns())
+                self.flush(session, self.clock_ns())
                 session.store.close()
         # After a failure, or with an unfinished rebuild, the next start must read the events again.
         if not (self.is_abandoned or self.is_rebuilding):

@@ -110,8 +110,14 @@ class OuchOrderEntry(BaseOrderEntry[OuchGatewaySettings]):
     """All OUCH sessions of one gateway. Its clock is only for limits and latencies."""
 
     __slots__ = (
-        "_audience", "_days", "_opening", "_stalled", "_unanswered", "counters", "sessions",
-    )  # fmt: skip
+        "_days",
+        "_opening",
+        "_stalled",
+        "_unanswered",
+        "audience",
+        "counters",
+        "sessions",
+    )
 
     clients_field = "users"
     needs_all_past_events = True
@@ -150,7 +156,7 @@ class OuchOrderEntry(BaseOrderEntry[OuchGatewaySettings]):
 
     def _index_sessions(self) -> None:
         self._by_login = {normalized_credential(name): each for name, each in self.sessions.items()}
-        self._audience = {name: [session] for name, session in self.sessions.items()}
+        self.audience = {name: [session] for name, session in self.sessions.items()}
 
     def _session_of(self, user: OuchUserSettings) -> ClientSession:
         """Return a session as an earlier process saved it, or else one without messages."""
@@ -209,7 +215,7 @@ class OuchOrderEntry(BaseOrderEntry[OuchGatewaySettings]):
     async def _learn_restores(self) -> None:
         """Raises ClientRefused if any session was saved in a lost part. The leader checks only the
         session that is furthest behind."""
-        reader = self._queue.reader(**DAY_EVENTS, patience_s=None)
+        reader = self.queue.reader(**DAY_EVENTS, patience_s=None)
         _, self._restored_s = await catalog.RESTORED_S.read(reader.ask)
         gaps = await reader.gaps()
         for session in self.sessions.values():
@@ -219,7 +225,7 @@ class OuchOrderEntry(BaseOrderEntry[OuchGatewaySettings]):
         return session_of_day(self.settings.session, day, self._restored_s)
 
     async def _learn_days(self, users: Collection[str], patience_s: float | None) -> None:
-        reader = self._queue.reader(**DAY_EVENTS, patience_s=patience_s)
+        reader = self.queue.reader(**DAY_EVENTS, patience_s=patience_s)
         today = await find_today(reader, users)
         continue_today = all(self._continues(name, today) for name in users)
         self._days.learn(today, {} if continue_today else await find_day_starts(reader, today))
@@ -346,7 +352,7 @@ class OuchOrderEntry(BaseOrderEntry[OuchGatewaySettings]):
         session.connection = None
         self.counters.disconnects += 1
         session.close_pending, session.close_due_ns = True, 0
-        if not self._outage.is_long:
+        if not self.outage.is_long:
             self._submit_close(session)
 
     def connection_lost(self, connection: Connection) -> None:
@@ -391,7 +397,7 @@ class OuchOrderEntry(BaseOrderEntry[OuchGatewaySettings]):
     @property
     def _room(self) -> int:
         """Number of commands that the queue accepts now; 0 or less means none."""
-        return self.settings.max_pending - self._queue.pending
+        return self.settings.max_pending - self.queue.pending
 
     def _room_of(self, connection: Connection) -> int:
         """The same for the messages of a user who is logged in."""
@@ -399,15 +405,15 @@ class OuchOrderEntry(BaseOrderEntry[OuchGatewaySettings]):
         if session.room_while_waiting is None:
             return self._room
         if session.room_while_waiting <= 0:
-            session.room_while_waiting += self._read_ahead.extend(session)
+            session.room_while_waiting += self.read_ahead.extend(session)
         return min(session.room_while_waiting, self._room)
 
     def _note_submitted(
         self, session: ClientSession, number: int, count: int, received_ns: int
     ) -> None:
         self._unanswered.append((number, received_ns))
-        if number >= self._queue.trace.next_number:
-            self.trace(self._queue, number, count, received_ns, session.connection)
+        if number >= self.queue.trace.next_number:
+            self.trace(self.queue, number, count, received_ns, session.connection)
         if session.room_while_waiting is not None:
             session.room_while_waiting -= count
 
@@ -423,7 +429,7 @@ class OuchOrderEntry(BaseOrderEntry[OuchGatewaySettings]):
         )
         if count:
             self._note_submitted(
-                session, self._queue.submit_packed(commands, count), count, received_ns
+                session, self.queue.submit_packed(commands, count), count, received_ns
             )
             self.counters.messages_in += count
             self.counters.compiled_in += count
@@ -446,7 +452,7 @@ class OuchOrderEntry(BaseOrderEntry[OuchGatewaySettings]):
             problem = str(error)
         finally:  # a bug in one message does not cost the earlier ones
             if commands:
-                number = self._queue.submit_all(commands)
+                number = self.queue.submit_all(commands)
                 self._note_submitted(session, number, len(commands), received_ns)
         taken = len(commands) + bool(problem)
         self.counters.messages_in += taken
@@ -455,7 +461,7 @@ class OuchOrderEntry(BaseOrderEntry[OuchGatewaySettings]):
         return taken
 
     def on_invalid(self, number: int, problem: str) -> None:
-        session = self.sessions.get(wire.session_of(self._queue.sent_command(number)))
+        session = self.sessions.get(wire.session_of(self.queue.sent_command(number)))
         if session is not None and session.connection is not None:
             session.connection.finish(INTERNAL_ERROR)
 
@@ -490,7 +496,7 @@ class OuchOrderEntry(BaseOrderEntry[OuchGatewaySettings]):
         elif session.is_partial and session.day == day:
             refusal = _PARTIAL
         elif wanted in ("", today):
-            if not self._outage.is_long:
+            if not self.outage.is_long:
                 return session, request
             refusal = EXCHANGE_UNAVAILABLE
         elif wanted == day_before and session.previous_stream is not None:
@@ -518,7 +524,7 @@ class OuchOrderEntry(BaseOrderEntry[OuchGatewaySettings]):
             reset=False,
             address=connection.peer,
         )
-        session.opening = self._queue.submit(command)
+        session.opening = self.queue.submit(command)
         session.close_pending = session.login_has_passed = False
         self._opening[session] = None
         connection.enter(ConnectionState.OPENING, self.clock_ns())
@@ -565,7 +571,7 @@ class OuchOrderEntry(BaseOrderEntry[OuchGatewaySettings]):
         self.counters.batches += 1
         self.counters.events += len(batch.events)
         timestamp = batch.time_ns % NS_PER_DAY
-        for session, events in events_by_reader(batch.events, self._audience).items():
+        for session, events in events_by_reader(batch.events, self.audience).items():
             if not session.is_disabled:
                 self._deliver_unsaved(session, events, timestamp)
         self.last_event_seq = batch.last_event_seq
@@ -626,7 +632,7 @@ class OuchOrderEntry(BaseOrderEntry[OuchGatewaySettings]):
         except Exception as error:
             # A bug that every gateway would hit at this event: limit it to one session.
             session.disable(event_seq, error)
-            self._read_ahead.end(session)
+            self.read_ahead.end(session)
             return
         if message is not None:
             session.stream.add(message)
@@ -642,7 +648,7 @@ class OuchOrderEntry(BaseOrderEntry[OuchGatewaySettings]):
             session.rename(session_of_day(self.settings.session, session.day, restored.previous_s))
         elif event[0] == _SESSION_CONTINUES:
             session.room_while_waiting, session.login_has_passed = None, False
-            self._read_ahead.end(session)
+            self.read_ahead.end(session)
         elif event[0] == EventKind.LOGON_PASSED:
             session.login_has_passed = True
         elif event[0] == _SESSION_WAITS and session.room_while_waiting is None:
@@ -662,7 +668,7 @@ class OuchOrderEntry(BaseOrderEntry[OuchGatewaySettings]):
         """Record the latency of the slowest answer in a batch."""
         unanswered = self._unanswered
         if unanswered and unanswered[0][0] <= answered:
-            self._observe_latency_s((self.clock_ns() - unanswered[0][1]) / 1e9)
+            self.observe_latency_s((self.clock_ns() - unanswered[0][1]) / 1e9)
             while unanswered and unanswered[0][0] <= answered:
                 unanswered.popleft()
 
@@ -694,15 +700,15 @@ class OuchOrderEntry(BaseOrderEntry[OuchGatewaySettings]):
             return
         now_ns = self.clock_ns()
         self._passwords.on_time()
-        self._outage.tick(self._queue.state)
-        if self._outage.expires_orders:
-            self._queue.change_pending(expire_stale)
+        self.outage.tick(self.queue.state)
+        if self.outage.expires_orders:
+            self.queue.change_pending(expire_stale)
         for connection in list(self._connections):
-            if self._outage.is_long:
+            if self.outage.is_long:
                 connection.end_for_outage()
             connection.on_time(now_ns)
         for session in self.sessions.values():
-            if self._outage.is_long:
+            if self.outage.is_long:
                 session.close_due_ns = now_ns + RECONNECT_GRACE_NS
             is_due = session.close_pending and now_ns >= session.close_due_ns
             if is_due and session.connection is None:

@@ -50,7 +50,7 @@ class Steady:
             self.gateway, self.connection = side.gateway, side.connections["OUCH1"]
             self.written, self.close = side.written["OUCH1"], side.gateway.close
         self.metrics = GatewayMetrics("exchange", lambda: True)
-        self.gateway._observe_latency_s = self.metrics.observe_latency_s
+        self.gateway.observe_latency_s = self.metrics.observe_latency_s
         self._cluster = side.cluster
         self.link = LinkedClient(self.gateway.on_batch, keeps_packed=True)
         self.gateway.attach(self.link.client)

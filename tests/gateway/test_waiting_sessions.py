@@ -148,7 +148,7 @@ def test_beyond_the_bound_a_fix_burst_is_slowed_and_not_rejected(tmp_path, monke
     assert player.cluster.machine.state.waiting.count == 500 + 200
     finish(player)
     assert len(received(player, "150=0")) == 902
-    assert player.order_entry._read_ahead.extend("the next session") == 200
+    assert player.order_entry.read_ahead.extend("the next session") == 200
 
 
 def test_only_the_usual_number_of_requests_is_on_its_way_to_the_log(tmp_path):

@@ -47,9 +47,9 @@ static bool accepts(Ref entry, Ref session, Ref fix, wide count)
     wide next_in = GET_INT(fix, next_in), unanswered = GET_INT(GET(session, unanswered), count);
     return is_named(GET(fix, state), "active") && next_in > GET_INT(GET(fix, _gap), highest) &&
            next_in > GET_INT(GET(session, store), highest_answered) &&
-           !HAS(GET(entry, _outage), is_long) &&
+           !HAS(GET(entry, outage), is_long) &&
            unanswered + count <= GET_INT(settings, max_pending_per_session) &&
-           GET_INT(GET(entry, _queue), pending) + count <= GET_INT(settings, max_pending);
+           GET_INT(GET(entry, queue), pending) + count <= GET_INT(settings, max_pending);
 }
 
 /* ClientSession.receive_frequent: the commands of all `count` frames, or None. */
@@ -94,7 +94,7 @@ static void submit(Ref entry, Ref session, Ref commands, wide count, Ref receive
     Ref run = TUPLE(entry, as_int(entry, count), last_number.object, last_seq, received_ns.object);
     CALL(GET(unanswered, _runs), append, run.object);
     ADD_INT(unanswered, count, count);
-    add_key(GET(entry, _waiting), session.object);
+    add_key(GET(entry, waiting), session.object);
     ADD_INT(counters, messages_in, count);
     ADD_INT(counters, commands, count);
     ADD_INT(counters, compiled_in, count);
@@ -223,7 +223,7 @@ static bool on_answered(Ref entry, const Ref *values)
     if (received_ns)
         observe_latency(entry, int_of(values[2]) - received_ns);
     if (!HAS(unanswered, count))
-        CALL(GET(entry, _waiting), pop, session.object, Py_None);
+        CALL(GET(entry, waiting), pop, session.object, Py_None);
     return true;
 }
 
@@ -238,14 +238,14 @@ static bool on_batch(Ref entry, const Ref *values)
         return false;
     Ref touched = sort_batch(entry, events), session, own;
     for (Py_ssize_t at = 0; next_item(touched, &at, &session, &own);) {
-        Ref place = CALL(entry, _report_frequent, session.object, own.object, as_int(entry, 0),
+        Ref place = CALL(entry, report_frequent, session.object, own.object, as_int(entry, 0),
                          time.object, now.object);
         if (int_of(place) < (wide)length_of(own))
             CALL(entry, _on_events, session.object, own.object, place.object, time.object,
                  now.object);
     }
     PUT(entry, last_event_seq, item_at(batch, BATCH_LAST_EVENT_SEQ).object);
-    Ref waiting = CALL(GET(entry, _waiting), copy), answered = item_at(batch, BATCH_ANSWERED);
+    Ref waiting = CALL(GET(entry, waiting), copy), answered = item_at(batch, BATCH_ANSWERED);
     for (Py_ssize_t at = 0; next_item(waiting, &at, &session, &own);) {
         bool is_opening = !is_none(GET(session, opening));
         if (!is_opening && are_all_after(GET(session, unanswered), int_of(answered)))
@@ -255,9 +255,9 @@ static bool on_batch(Ref entry, const Ref *values)
             CALL(entry, _on_answered, session.object, answered.object, now.object);
     }
     for (Py_ssize_t at = 0; next_item(touched, &at, &session, &own);)
-        CALL(entry, _flush, session.object, now.object);
-    if (HAS(entry, _stalled))
-        CALL(entry, _resume_stalled);
+        CALL(entry, flush, session.object, now.object);
+    if (HAS(entry, stalled))
+        CALL(entry, resume_stalled);
     return true;
 }
 
@@ -368,16 +368,16 @@ static bool on_time_of(Ref entry, const Ref *values)
         backlog > GET_INT(GET(entry, settings), max_backlog_messages) || !is_in_time(fix, now_ns) ||
         may_need_receipt(entry, session, now_ns))
         return false;
-    CALL(entry, _flush, session.object, values[2].object);
+    CALL(entry, flush, session.object, values[2].object);
     return true;
 }
 
 const TwinEntry fix_twins[] = {
     {"gateway.fix.connection.Connection.data_received", data_received, 1},
     {"gateway.fix.order_entry.OrderEntry.on_batch", on_batch, 1},
-    {"gateway.fix.order_entry.OrderEntry._report_frequent", report_frequent, 5},
+    {"gateway.fix.order_entry.OrderEntry.report_frequent", report_frequent, 5},
     {"gateway.fix.order_entry.OrderEntry._on_answered", on_answered, 3},
-    {"gateway.fix.order_entry.OrderEntry._flush", flush_session, 2},
+    {"gateway.fix.order_entry.OrderEntry.flush", flush_session, 2},
     {"gateway.fix.order_entry.OrderEntry._on_time_of", on_time_of, 3},
     {"gateway.fix.session_layer.store.SessionStore.flush", flush_store, 0},
     {"gateway.fix.connection.Connection.flush", flush_connection, 1},

@@ -18,7 +18,7 @@ static inline const Events *numbered(Ref events)
 /* Submit packed commands, and note the sampled ones. Returns the number of the last. */
 static inline Ref submit_traced(Ref entry, Ref session, Ref commands, wide count, Ref received_ns)
 {
-    Ref queue = GET(entry, _queue);
+    Ref queue = GET(entry, queue);
     PyObject *how_many = as_int(entry, count);
     Ref last_number = CALL(queue, submit_packed, commands.object, how_many);
     if (int_of(last_number) >= GET_INT(GET(queue, trace), next_number))
@@ -33,11 +33,11 @@ static inline Ref sort_batch(Ref entry, Ref events)
     Ref counters = GET(entry, counters), nobody = hold(entry, PyList_New(0));
     ADD_INT(counters, batches, 1);
     ADD_INT(counters, events, length_of(events));
-    return CALL(events, deliver, as_int(entry, 0), GET(entry, _audience).object, nobody.object,
+    return CALL(events, deliver, as_int(entry, 0), GET(entry, audience).object, nobody.object,
                 (PyObject *)Py_TYPE(events.object));
 }
 
 static inline void observe_latency(Ref entry, wide latency_ns)
 {
-    CALL(entry, _observe_latency_s, as_float(entry, (double)latency_ns / 1e9));
+    CALL(entry, observe_latency_s, as_float(entry, (double)latency_ns / 1e9));
 }

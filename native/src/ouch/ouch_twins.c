@@ -24,7 +24,7 @@ static bool data_received(Ref connection, const Ref *values)
     Ref entry = GET(connection, _gateway), settings = GET(entry, settings);
     Ref session = value_for(GET(entry, sessions), GET(connection, username).object);
     Text rest = text_of(values[0]);
-    wide room = GET_INT(settings, max_pending) - GET_INT(GET(entry, _queue), pending);
+    wide room = GET_INT(settings, max_pending) - GET_INT(GET(entry, queue), pending);
     wide per_frame = int_of(GLOBAL(entry, COMMANDS_PER_FRAME)), most = Py_MIN(room, per_frame);
     size_t longest = (size_t)GET_INT(settings, max_message_bytes);
     uint64_t days_before = (uint64_t)GET_INT(session, day) - 1;
