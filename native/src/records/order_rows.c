@@ -1,5 +1,5 @@
 /* The frequent events about orders become rows of the store. Mapper in posttrade/store/mapping.py
- * is the reference, and schema.py beside it has the columns.
+ * is the reference, and rows.py beside it has the columns.
  *
  * The core asks Python for the texts that repeat, such as firms and origins, once for each
  * different question, and copies the packed answers into the rows. texts.c makes the others. */
