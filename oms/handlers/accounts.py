@@ -235,8 +235,10 @@ def adjust_cash(state: ExchangeState, command: FullAdjustCash) -> list[Event]:
     reason = BookingReason.DEPOSIT if command.amount > 0 else BookingReason.WITHDRAWAL
     booked = book_reversibly(state, account, reason, command.amount, note=command.reference)
     return [
-        CashAdjusted(
-            EventKind.CASH_ADJUSTED, "", command.account, command.amount, clamped(account.cash)
+        wire.whole(
+            CashAdjusted(
+                EventKind.CASH_ADJUSTED, "", command.account, command.amount, clamped(account.cash)
+            )
         ),
         *booked,
     ]
@@ -278,7 +280,7 @@ def adjust_positions(state: ExchangeState, command: FullAdjustPositions) -> list
         )
     reported = report_positions(state, (position for position, _, _ in changes))
     return [
-        PositionsAdjusted(EventKind.POSITIONS_ADJUSTED, "", positions=len(changes)),
+        wire.whole(PositionsAdjusted(EventKind.POSITIONS_ADJUSTED, "", positions=len(changes))),
         *booked,
         *reported,
     ]
@@ -303,7 +305,11 @@ def set_limits(state: ExchangeState, command: SetLimits) -> list[Event]:
     if scope == Scope.FIRM:
         follow_loss_limit(state, sums)
     ledger.touched += islice(ledger.accounts_in(sums), 1)  # usage may already exceed the new limit
-    return [LimitsSet(EventKind.LIMITS_SET, "", int(scope), name, limits=sums.limits.values())]
+    return [
+        wire.whole(
+            LimitsSet(EventKind.LIMITS_SET, "", int(scope), name, limits=sums.limits.values())
+        )
+    ]
 
 
 def set_status(state: ExchangeState, command: SetStatus) -> list[Event]:

@@ -110,4 +110,7 @@ def sell_out(state: ExchangeState, command: SellOut) -> list[Event]:
     sold = SharesSoldOut(
         EventKind.SHARES_SOLD_OUT, "", command.account, symbol, command.quantity, command.price
     )
-    return [sold, *book_close_out(state, command, BookingReason.SELL_OUT, -command.quantity)]
+    return [
+        wire.whole(sold),
+        *book_close_out(state, command, BookingReason.SELL_OUT, -command.quantity),
+    ]

@@ -7,6 +7,7 @@ the command is proposed.
 
 from __future__ import annotations
 
+from replicated_exchange.oms import wire
 from replicated_exchange.oms.accounts.cost import share
 from replicated_exchange.oms.accounts.ledger import AccountState
 from replicated_exchange.oms.commands import (
@@ -192,7 +193,13 @@ def block_payouts(state: ExchangeState, command: BlockPayouts) -> list[Event]:
     else:
         del state.bookings.blocks[command.account]
     return [
-        PayoutsBlocked(
-            EventKind.PAYOUTS_BLOCKED, "", command.account, bool(command.is_blocked), command.note
+        wire.whole(
+            PayoutsBlocked(
+                EventKind.PAYOUTS_BLOCKED,
+                "",
+                command.account,
+                bool(command.is_blocked),
+                command.note,
+            )
         )
     ]

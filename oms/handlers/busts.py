@@ -55,8 +55,8 @@ from replicated_exchange.oms.trading.split_orders import shares_of_busted_entry
 _EXECUTION_BUSTED: Final = int(EventKind.EXECUTION_BUSTED)
 
 
-def _refused(match_number: int, refusal: BustRefusal) -> BustRefused:
-    return BustRefused(EventKind.BUST_REFUSED, "", match_number, int(refusal))
+def _refused(match_number: int, refusal: BustRefusal) -> Event:
+    return wire.whole(BustRefused(EventKind.BUST_REFUSED, "", match_number, int(refusal)))
 
 
 def bust_trade(state: ExchangeState, command: BustTrade) -> list[Event]:
@@ -276,15 +276,17 @@ def _bust(state: ExchangeState, sides: list[ExecutedSide], reason: str) -> list[
     busted += report_positions(state, changed)
     listing = state.listings[trade.symbol]
     return [
-        TradeBusted(
-            EventKind.TRADE_BUSTED,
-            "",
-            listing.stock_locate,
-            listing.symbol,
-            trade.match_number,
-            quantity=trade.last_qty,
-            price=trade.last_price,
-            reason=reason,
+        wire.whole(
+            TradeBusted(
+                EventKind.TRADE_BUSTED,
+                "",
+                listing.stock_locate,
+                listing.symbol,
+                trade.match_number,
+                quantity=trade.last_qty,
+                price=trade.last_price,
+                reason=reason,
+            )
         ),
         *busted,
     ]

@@ -221,19 +221,25 @@ def set_rules(state: ExchangeState, command: SetClearingRules) -> list[Event]:
         first_date = _first_date(state, symbol, date)
         clearing.cycles.setdefault(symbol, {})[first_date] = days
         events.append(
-            SettlementCycleSet(EventKind.SETTLEMENT_CYCLE_SET, "", symbol, first_date, days)
+            wire.whole(
+                SettlementCycleSet(EventKind.SETTLEMENT_CYCLE_SET, "", symbol, first_date, days)
+            )
         )
     clearing.calendar = _calendar_after(state, command)
     if command.holidays or command.no_holidays:
         added = tuple(sorted(set(command.holidays)))
         removed = tuple(sorted(set(command.no_holidays)))
-        events.append(SettlementHolidaysSet(EventKind.SETTLEMENT_HOLIDAYS_SET, "", added, removed))
+        events.append(
+            wire.whole(SettlementHolidaysSet(EventKind.SETTLEMENT_HOLIDAYS_SET, "", added, removed))
+        )
     if command.weekend is not None:
         weekend = tuple(sorted(clearing.calendar.weekend))
-        events.append(SettlementWeekendSet(EventKind.SETTLEMENT_WEEKEND_SET, "", days=weekend))
+        events.append(
+            wire.whole(SettlementWeekendSet(EventKind.SETTLEMENT_WEEKEND_SET, "", days=weekend))
+        )
     for symbol, ppm in command.penalty_rates:
         clearing.penalty_rates[symbol] = ppm
-        events.append(PenaltyRateSet(EventKind.PENALTY_RATE_SET, "", symbol, ppm))
+        events.append(wire.whole(PenaltyRateSet(EventKind.PENALTY_RATE_SET, "", symbol, ppm)))
     wanted = command.settled_cash, command.automatic, command.restrict_fails
     if any(each is not None for each in wanted):
         pairs = zip(clearing.switches, wanted, strict=True)
@@ -249,7 +255,9 @@ def set_rules(state: ExchangeState, command: SetClearingRules) -> list[Event]:
 
 def _follow_switches(state: ExchangeState) -> Event:
     settlement_receivables.follow_settings(state)
-    return ClearingSwitchesSet(EventKind.CLEARING_SWITCHES_SET, "", *state.clearing.switches)
+    return wire.whole(
+        ClearingSwitchesSet(EventKind.CLEARING_SWITCHES_SET, "", *state.clearing.switches)
+    )
 
 
 def expect_ledger(state: ExchangeState, command: ExpectLedger) -> list[Event]:
@@ -278,11 +286,15 @@ def set_member(state: ExchangeState, command: SetClearingMember) -> list[Event]:
     state.clearing.members[name] = after
     events: list[Event] = []
     if (credit := state.settlement_credit(name)) != before.credit:
-        events.append(SettlementCreditSet(EventKind.SETTLEMENT_CREDIT_SET, "", name, credit))
+        events.append(
+            wire.whole(SettlementCreditSet(EventKind.SETTLEMENT_CREDIT_SET, "", name, credit))
+        )
     if after.is_market_maker != before.is_market_maker:
-        events.append(MarketMakerSet(EventKind.MARKET_MAKER_SET, "", name, after.is_market_maker))
+        events.append(
+            wire.whole(MarketMakerSet(EventKind.MARKET_MAKER_SET, "", name, after.is_market_maker))
+        )
     if after.allocates != before.allocates:
-        events.append(AllocatorSet(EventKind.ALLOCATOR_SET, "", name, after.allocates))
+        events.append(wire.whole(AllocatorSet(EventKind.ALLOCATOR_SET, "", name, after.allocates)))
     return events
 
 
@@ -304,12 +316,14 @@ def announce_dividend(state: ExchangeState, command: AnnounceDividend) -> list[E
     if state.rules.keeps_dividends:
         state.dividends.record_dates[command.symbol] = command.record_date
     return [
-        DividendAnnounced(
-            EventKind.DIVIDEND_ANNOUNCED,
-            "",
-            command.symbol,
-            command.record_date,
-            command.payment_date,
+        wire.whole(
+            DividendAnnounced(
+                EventKind.DIVIDEND_ANNOUNCED,
+                "",
+                command.symbol,
+                command.record_date,
+                command.payment_date,
+            )
         )
     ]
 
@@ -337,13 +351,15 @@ def lend(state: ExchangeState, command: LendShares) -> list[Event]:
     )
     clearing.progress = clearing.progress._replace(fails_are_current=False)
     return [
-        SharesLent(
-            EventKind.SHARES_LENT,
-            "",
-            command.lender,
-            command.borrower,
-            command.symbol,
-            command.quantity,
+        wire.whole(
+            SharesLent(
+                EventKind.SHARES_LENT,
+                "",
+                command.lender,
+                command.borrower,
+                command.symbol,
+                command.quantity,
+            )
         )
     ]
 
@@ -396,13 +412,15 @@ def check_buy_in(state: ExchangeState, command: BuyIn) -> None:
 
 def buy_in(state: ExchangeState, command: BuyIn) -> list[Event]:
     return [
-        SharesBoughtIn(
-            EventKind.SHARES_BOUGHT_IN,
-            "",
-            command.account,
-            command.symbol,
-            command.quantity,
-            command.price,
+        wire.whole(
+            SharesBoughtIn(
+                EventKind.SHARES_BOUGHT_IN,
+                "",
+                command.account,
+                command.symbol,
+                command.quantity,
+                command.price,
+            )
         ),
         *book_close_out(state, command, BookingReason.BUY_IN, command.quantity),
         *note_buy_in(state, command.account, command.symbol, command.quantity),
@@ -429,7 +447,9 @@ def collect_penalties(state: ExchangeState, command: CollectPenalties) -> list[E
     events: list[Event] = []
     for name, amount in command.amounts:
         events.append(
-            PenaltyCollected(EventKind.PENALTY_COLLECTED, "", account=name, amount=amount)
+            wire.whole(
+                PenaltyCollected(EventKind.PENALTY_COLLECTED, "", account=name, amount=amount)
+            )
         )
         events += book(
             state, accounts[name], reason, amount, is_result=True, note=command.reference
@@ -476,7 +496,7 @@ def note_clearing(state: ExchangeState, command: NoteClearing) -> list[Event]:
         amount=command.amount,
     )
     if not command.amount:
-        return [noted]
+        return [wire.whole(noted)]
     key, content = _identity(state, _transfer_of(command))
     state.clearing.remember(key, content)
     ledger, reason = ledger_of(state), BookingReason.CORRECTION
@@ -487,10 +507,10 @@ def note_clearing(state: ExchangeState, command: NoteClearing) -> list[Event]:
     if is_reversible:
         remember_correction(state, account.name, command.asset, command.amount)
     if security is None:
-        return [noted, *book_it(command.amount, correction=key)]
+        return [wire.whole(noted), *book_it(command.amount, correction=key)]
     position = account.position_in(security)
     booked = book_it(0, (security, command.amount, command.amount * position.mark), correction=key)
-    return [noted, *booked, *report_positions(state, [position])]
+    return [wire.whole(noted), *booked, *report_positions(state, [position])]
 
 
 def _words_in(text: str) -> str:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from math import gcd
 
+from replicated_exchange.oms import wire
 from replicated_exchange.oms.accounts.cost import share
 from replicated_exchange.oms.accounts.ledger import Security
 from replicated_exchange.oms.accounts.limits import HIGHEST_VALUE
@@ -90,7 +91,7 @@ def convert_shares(state: ExchangeState, command: ConvertShares) -> list[Event]:
         positions=count,
         paid=paid,
     )
-    events: list[Event] = [converted]
+    events: list[Event] = [wire.whole(converted)]
     if keeps:
         return events + cancel_for_everybody(state, CancelReason.CORPORATE_ACTION, symbol)
     return events + end_instrument(state, listing)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from replicated_exchange.oms import wire
 from replicated_exchange.oms.accounts.corporate_action_entitlements import CASH_PER_UNIT
 from replicated_exchange.oms.accounts.cost import cost_after, share
 from replicated_exchange.oms.accounts.ledger import Ledger
@@ -82,15 +83,17 @@ def exercise_rights(state: ExchangeState, command: ExerciseRights) -> list[Event
     rights.note_transfer(-quantity, -of_rights)
     bought.note_transfer(shares, cost)
     return [
-        RightsExercised(
-            EventKind.RIGHTS_EXERCISED,
-            "",
-            command.account,
-            symbol,
-            quantity,
-            into,
-            shares,
-            paid=price,
+        wire.whole(
+            RightsExercised(
+                EventKind.RIGHTS_EXERCISED,
+                "",
+                command.account,
+                symbol,
+                quantity,
+                into,
+                shares,
+                paid=price,
+            )
         ),
         *book(state, account, reason, 0, rights.security, -quantity, -of_rights, is_result=True),
         *book(

@@ -7,6 +7,7 @@ from functools import partial
 from math import gcd
 from typing import TypeAlias
 
+from replicated_exchange.oms import wire
 from replicated_exchange.oms.accounts.corporate_action_entitlements import (
     CASH_PER_UNIT,
     ActionKind,
@@ -147,7 +148,7 @@ def _reports(terms: ActionTerms, holders: Holders) -> list[Event]:
         paid=paid,
     )
     if terms.action == ActionKind.SPLIT:
-        return [applied]
+        return [wire.whole(applied)]
     new, old, cash = terms.distribution
     converted = SharesConverted(
         EventKind.SHARES_CONVERTED,
@@ -161,7 +162,7 @@ def _reports(terms: ActionTerms, holders: Holders) -> list[Event]:
         positions=holders.positions,
         paid=paid,
     )
-    return [converted, applied]
+    return [wire.whole(converted), wire.whole(applied)]
 
 
 def _adjust_rights(

@@ -8,6 +8,7 @@ from functools import partial
 from itertools import islice
 from typing import Final
 
+from replicated_exchange.oms import wire
 from replicated_exchange.oms.accounts.corporate_action_entitlements import (
     CASH_PER_UNIT,
     ActionKind,
@@ -221,7 +222,7 @@ def correct_dividend(state: ExchangeState, command: CorrectDividend) -> list[Eve
     if prices.after != prices.before:
         change = ExDividend(prices.before - prices.after, old.known_through)
         booked += adjust_orders(state, listing, old.number, change)
-    return [corrected, *of_indices, *booked]
+    return [wire.whole(corrected), *of_indices, *booked]
 
 
 def _change_prices(state: ExchangeState, old: Dividend, new: Dividend) -> list[Event]:
@@ -282,7 +283,9 @@ def withdraw_announcement(state: ExchangeState, command: WithdrawAnnouncement) -
     del state.clearing.announced[command.symbol]
     state.dividends.record_dates.pop(command.symbol, None)
     return [
-        DividendAnnounced(
-            EventKind.DIVIDEND_ANNOUNCED, "", command.symbol, record_date=0, payment_date=0
+        wire.whole(
+            DividendAnnounced(
+                EventKind.DIVIDEND_ANNOUNCED, "", command.symbol, record_date=0, payment_date=0
+            )
         )
     ]

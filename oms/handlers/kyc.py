@@ -89,7 +89,7 @@ def set_kyc_rules(state: ExchangeState, command: SetKycRules) -> list[Event]:
     kyc = state.kyc
     kyc.is_required = bool(command.is_required)
     kyc.has_provider = bool(command.has_provider)
-    return [KycRulesSet(EventKind.KYC_RULES_SET, "", kyc.is_required, kyc.has_provider)]
+    return [wire.whole(KycRulesSet(EventKind.KYC_RULES_SET, "", kyc.is_required, kyc.has_provider))]
 
 
 def note_personal_data(state: ExchangeState, command: NotePersonalData) -> list[Event]:

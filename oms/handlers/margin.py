@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
+from replicated_exchange.oms import wire
 from replicated_exchange.oms.accounts.ledger import AccountState, Security
 from replicated_exchange.oms.accounts.limits import AccountType
 from replicated_exchange.oms.accounts.margin import (
@@ -55,7 +56,7 @@ def set_margin_rules(state: ExchangeState, command: SetMarginRules) -> list[Even
         security.rules = rules
         ledger.change_terms(security, security.sector)
     restate_positions(state)
-    return [MarginRulesSet(EventKind.MARGIN_RULES_SET, "", *rules)]
+    return [wire.whole(MarginRulesSet(EventKind.MARGIN_RULES_SET, "", *rules))]
 
 
 def checked_rates(state: ExchangeState, command: SetMarginRates) -> list[tuple[Security, int, int]]:
@@ -78,7 +79,11 @@ def set_margin_rates(state: ExchangeState, command: SetMarginRates) -> list[Even
         security.initial_bps, security.short_bps = initial_bps, short_bps
         ledger_of(state).change_terms(security, security.sector)
         events.append(
-            MarginRatesSet(EventKind.MARGIN_RATES_SET, "", security.symbol, initial_bps, short_bps)
+            wire.whole(
+                MarginRatesSet(
+                    EventKind.MARGIN_RATES_SET, "", security.symbol, initial_bps, short_bps
+                )
+            )
         )
     restate_positions(state)
     return events
@@ -105,7 +110,7 @@ def set_account_margin(state: ExchangeState, command: SetAccountMargin) -> list[
     account, own = checked_own_margin(state, command)
     ledger_of(state).set_own_margin(account, own)
     account.review()
-    return [AccountMarginSet(EventKind.ACCOUNT_MARGIN_SET, "", account.name, *own)]
+    return [wire.whole(AccountMarginSet(EventKind.ACCOUNT_MARGIN_SET, "", account.name, *own))]
 
 
 def _filled(said: Iterable[int | None], present: Iterable[int]) -> list[int]:

@@ -72,11 +72,15 @@ def remove_sessions(state: ExchangeState, command: RemoveSessions) -> list[Event
     counts = withdraw_orders(state, sessions, "")
     ends = [event for each in sessions for event in put_list(state, each, ())]
     for session, count in zip(sessions, counts, strict=True):
-        ends.append(SessionRemoved(EventKind.SESSION_REMOVED, session.name, orders=count))
+        ends.append(
+            wire.whole(SessionRemoved(EventKind.SESSION_REMOVED, session.name, orders=count))
+        )
         if session.is_open:
             ends.append(
-                SessionClosed(
-                    EventKind.SESSION_CLOSED, session.name, session.gateway_id, canceled=count
+                wire.whole(
+                    SessionClosed(
+                        EventKind.SESSION_CLOSED, session.name, session.gateway_id, canceled=count
+                    )
                 )
             )
         session.remove()
@@ -152,7 +156,9 @@ def carry_out_move(state: ExchangeState, name: str, firm: str) -> list[Event]:
     rows = tuple((*party, status) for party, status in kept.items())
     # This event always has `revoked`, even if it is empty.
     events: list[Event] = [
-        AccountMoved(EventKind.ACCOUNT_MOVED, "", name, old_firm, firm, orders, rows, revoked)
+        wire.whole(
+            AccountMoved(EventKind.ACCOUNT_MOVED, "", name, old_firm, firm, orders, rows, revoked)
+        )
     ]
     events += define_accounts(state, [name]) + of_mandates
     for symbol, status, _ in state.statuses.rows_of(int(Scope.FIRM), firm):
@@ -191,8 +197,14 @@ def _end_firm(state: ExchangeState, firm: str, users: tuple[str, ...]) -> list[E
             del state.proposals.waiting[number]
             ending = int(ChangeEnding.OVERTAKEN)
             events.append(
-                ChangeEnded(
-                    EventKind.CHANGE_ENDED, "", number, proposed_by=proposal.operator, ending=ending
+                wire.whole(
+                    ChangeEnded(
+                        EventKind.CHANGE_ENDED,
+                        "",
+                        number,
+                        proposed_by=proposal.operator,
+                        ending=ending,
+                    )
                 )
             )
     whose = int(Scope.FIRM), firm

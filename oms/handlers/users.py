@@ -135,7 +135,9 @@ def set_user_role(state: ExchangeState, command: SetUserRole) -> list[Event]:
     events = put_user(state, with_logins_ended(state, user)) + _open_session(state, user.account)
     has_left = before.account not in ("", user.account)
     if has_left or _is_reported_officer(state, before):  # its webhooks and mail must end
-        events.append(UserRevoked(EventKind.USER_REVOKED, "", user.name, before.account))
+        events.append(
+            wire.whole(UserRevoked(EventKind.USER_REVOKED, "", user.name, before.account))
+        )
     return events
 
 
@@ -152,7 +154,7 @@ def revoke_user(state: ExchangeState, command: RevokeUser) -> list[Event]:
     state.cohorts.forget(name)
     events = put_user(state, nobody._replace(firm=user.firm))
     if (user.account and state.rules.reports_revocations) or _is_reported_officer(state, user):
-        events.append(UserRevoked(EventKind.USER_REVOKED, "", name, user.account))
+        events.append(wire.whole(UserRevoked(EventKind.USER_REVOKED, "", name, user.account)))
     return events
 
 

@@ -73,7 +73,7 @@ def _propose(state: ExchangeState, change: Change) -> list[Event]:
             f"{PROPOSALS_MAX:,} changes wait for a second operator, the most that are allowed: "
             "approve or reject some of `exchange compliance approvals list` first"
         )
-    return [ChangeProposed(EventKind.CHANGE_PROPOSED, "", number, state.operator)]
+    return [wire.whole(ChangeProposed(EventKind.CHANGE_PROPOSED, "", number, state.operator))]
 
 
 def _carry_out(state: ExchangeState, change: Change, author: Proposal) -> list[Event]:
@@ -164,15 +164,17 @@ def approve_change(table: Declared, state: ExchangeState, command: ApproveChange
 
 
 def _ended(number: int, proposal: Proposal, ending: ChangeEnding) -> Event:
-    return ChangeEnded(
-        EventKind.CHANGE_ENDED, "", number, proposed_by=proposal.operator, ending=int(ending)
+    return wire.whole(
+        ChangeEnded(
+            EventKind.CHANGE_ENDED, "", number, proposed_by=proposal.operator, ending=int(ending)
+        )
     )
 
 
 def _set_approvals(state: ExchangeState, command: SetApprovals) -> list[Event]:
     _check_approvals(state, command)
     state.proposals.approvals = command.approvals
-    return [ApprovalsSet(EventKind.APPROVALS_SET, "", command.approvals)]
+    return [wire.whole(ApprovalsSet(EventKind.APPROVALS_SET, "", command.approvals))]
 
 
 def _check_approvals(state: ExchangeState, command: SetApprovals) -> None:

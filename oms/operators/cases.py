@@ -11,6 +11,7 @@ from collections.abc import Mapping
 from enum import StrEnum
 from typing import Final
 
+from replicated_exchange.oms import wire
 from replicated_exchange.oms.audience import Audience
 from replicated_exchange.oms.commands import Command, CommandKind, NoteSurveillance, WorkCase
 from replicated_exchange.oms.events import CaseWorked, Event, EventKind
@@ -125,14 +126,16 @@ def _may_own(state: ExchangeState, name: str) -> bool:
 
 def _work(state: ExchangeState, command: WorkCase) -> list[Event]:
     return [
-        CaseWorked(
-            EventKind.CASE_WORKED,
-            "",
-            command.step,
-            command.alert,
-            command.value,
-            command.text,
-            state.operator,
+        wire.whole(
+            CaseWorked(
+                EventKind.CASE_WORKED,
+                "",
+                command.step,
+                command.alert,
+                command.value,
+                command.text,
+                state.operator,
+            )
         )
     ]
 

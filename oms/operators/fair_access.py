@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Any, Final
 
+from replicated_exchange.oms import wire
 from replicated_exchange.oms.audience import Audience
 from replicated_exchange.oms.commands import CommandKind, SetAccessRules
 from replicated_exchange.oms.events import AccessRuleSet, Event, EventKind
@@ -54,7 +55,9 @@ def _set_access_rules(state: ExchangeState, command: SetAccessRules) -> list[Eve
     for rule in rules:
         set_rule(state, rule)
     return [
-        AccessRuleSet(EventKind.ACCESS_RULE_SET, "", rule.symbol, rule.delay_ms, rule.batch_ms)
+        wire.whole(
+            AccessRuleSet(EventKind.ACCESS_RULE_SET, "", rule.symbol, rule.delay_ms, rule.batch_ms)
+        )
         for rule in rules
     ]
 

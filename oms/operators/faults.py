@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from replicated_exchange.oms import wire
 from replicated_exchange.oms.audience import Audience
 from replicated_exchange.oms.commands import CommandKind, Provoke
 from replicated_exchange.oms.events import Event, EventKind, FaultOrdered
@@ -36,7 +37,9 @@ def _checked(state: ExchangeState, command: Provoke) -> Fault:
 
 
 def _provoke(state: ExchangeState, command: Provoke) -> list[Event]:
-    return [FaultOrdered(EventKind.FAULT_ORDERED, command.target, *_checked(state, command))]
+    return [
+        wire.whole(FaultOrdered(EventKind.FAULT_ORDERED, command.target, *_checked(state, command)))
+    ]
 
 
 COMMANDS: Final = (

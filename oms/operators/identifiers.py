@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Container, Iterator
 from typing import TYPE_CHECKING, Final
 
+from replicated_exchange.oms import wire
 from replicated_exchange.oms.audience import Audience
 from replicated_exchange.oms.commands import CommandKind, NoteIdentities, SetIdentifiers, as_tuples
 from replicated_exchange.oms.events import Event, EventKind, IdentifiersSet
@@ -65,7 +66,11 @@ def _set_identifiers(state: ExchangeState, command: SetIdentifiers) -> list[Even
     for scope, name, field, value in command.rows:
         state.identifiers.set(scope, name, field, command.date, value)
     return [
-        IdentifiersSet(EventKind.IDENTIFIERS_SET, "", command.date, rows=as_tuples(command.rows))
+        wire.whole(
+            IdentifiersSet(
+                EventKind.IDENTIFIERS_SET, "", command.date, rows=as_tuples(command.rows)
+            )
+        )
     ]
 
 

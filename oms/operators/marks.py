@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
+from replicated_exchange.oms import wire
 from replicated_exchange.oms.accounts.limits import HIGHEST_VALUE
 from replicated_exchange.oms.audience import Audience
 from replicated_exchange.oms.commands import (
@@ -48,7 +49,7 @@ def _check(state: ExchangeState, command: SetMarkRules) -> None:
 def _set_mark_rules(state: ExchangeState, command: SetMarkRules) -> list[Event]:
     _check(state, command)
     state.mark_rules.min_value = command.min_value
-    return [MarkRulesSet(EventKind.MARK_RULES_SET, "", state.mark_rules.min_value)]
+    return [wire.whole(MarkRulesSet(EventKind.MARK_RULES_SET, "", state.mark_rules.min_value))]
 
 
 def _settings(state: ExchangeState, command: SetMarkRules) -> Iterator[Setting]:
@@ -77,7 +78,7 @@ def _set_price_rules(state: ExchangeState, command: SetPriceRules) -> list[Event
     quote_s, credit_step_bps = _checked_price_rules(state, command)
     state.mark_rules.quote_s = quote_s
     state.mark_rules.credit_step_bps = credit_step_bps
-    return [PriceRulesSet(EventKind.PRICE_RULES_SET, "", quote_s, credit_step_bps)]
+    return [wire.whole(PriceRulesSet(EventKind.PRICE_RULES_SET, "", quote_s, credit_step_bps))]
 
 
 def _price_settings(state: ExchangeState, command: SetPriceRules) -> Iterator[Setting]:
@@ -113,7 +114,7 @@ def _set_mark(state: ExchangeState, command: SetMark) -> list[Event]:
     security.mark, security.marked_ns = price, state.last_time_ns
     security.close = security.long_limit = security.short_limit = price
     restate_positions(state)
-    return [MarkSet(EventKind.MARK_SET, "", command.symbol, price)]
+    return [wire.whole(MarkSet(EventKind.MARK_SET, "", command.symbol, price))]
 
 
 def _mark_text(command: SetMark) -> str:

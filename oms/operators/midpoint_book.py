@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from replicated_exchange.matching.midpoint_book import MidpointBook
+from replicated_exchange.oms import wire
 from replicated_exchange.oms.audience import Audience
 from replicated_exchange.oms.commands import CommandKind, SetMidpointBooks
 from replicated_exchange.oms.events import CancelReason, Event, EventKind, MidpointBookSet
@@ -51,7 +52,9 @@ def _changes(state: ExchangeState, command: SetMidpointBooks) -> dict[str, bool]
 def _set_books(state: ExchangeState, command: SetMidpointBooks) -> list[Event]:
     events: list[Event] = []
     for symbol, has_book in _changes(state, command).items():
-        events.append(MidpointBookSet(EventKind.MIDPOINT_BOOK_SET, "", symbol, has_book))
+        events.append(
+            wire.whole(MidpointBookSet(EventKind.MIDPOINT_BOOK_SET, "", symbol, has_book))
+        )
         listing = state.listings[symbol]
         if listing.midpoint:
             events += submit_for(state, listing, _REMOVAL)

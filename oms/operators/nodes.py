@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
+from replicated_exchange.oms import wire
 from replicated_exchange.oms.audience import Audience
 from replicated_exchange.oms.commands import ChangeNodes, CommandKind, as_tuples
 from replicated_exchange.oms.events import Event, EventKind, NodesChangeStarted
@@ -21,12 +22,14 @@ from replicated_exchange.oms.state.exchange_state import ExchangeState
 def _change_nodes(state: ExchangeState, command: ChangeNodes) -> list[Event]:
     rows = as_tuples(command.added)
     return [
-        NodesChangeStarted(
-            EventKind.NODES_CHANGE_STARTED,
-            "",
-            added=rows,
-            removed=tuple(command.removed),
-            vote=command.vote,
+        wire.whole(
+            NodesChangeStarted(
+                EventKind.NODES_CHANGE_STARTED,
+                "",
+                added=rows,
+                removed=tuple(command.removed),
+                vote=command.vote,
+            )
         )
     ]
 

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
+from replicated_exchange.oms import wire
 from replicated_exchange.oms.audience import Audience
 from replicated_exchange.oms.commands import CommandKind, GrantRole
 from replicated_exchange.oms.events import Event, EventKind, RoleGranted
@@ -23,7 +24,11 @@ _NOBODY: Final = "nobody"
 
 def _grant_role(state: ExchangeState, command: GrantRole) -> list[Event]:
     return [
-        RoleGranted(EventKind.ROLE_GRANTED, "", command.name, command.role, tuple(command.sessions))
+        wire.whole(
+            RoleGranted(
+                EventKind.ROLE_GRANTED, "", command.name, command.role, tuple(command.sessions)
+            )
+        )
     ]
 
 

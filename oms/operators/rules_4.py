@@ -50,7 +50,7 @@ def with_approval(
         raise RefusedError(
             "too many changes wait for a second operator: exchange compliance approvals list"
         )
-    return [ChangeProposed(EventKind.CHANGE_PROPOSED, "", number, state.operator)]
+    return [wire.whole(ChangeProposed(EventKind.CHANGE_PROPOSED, "", number, state.operator))]
 
 
 def _apply(declared: OperatorCommand[Any], state: ExchangeState, command: Command) -> list[Event]:

@@ -8,6 +8,7 @@ from __future__ import annotations
 import re
 from typing import Final
 
+from replicated_exchange.oms import wire
 from replicated_exchange.oms.audience import Audience
 from replicated_exchange.oms.commands import CommandKind, NoteSurveillance
 from replicated_exchange.oms.events import Event, EventKind, SurveillanceNoted
@@ -73,13 +74,15 @@ def _check(state: ExchangeState, command: NoteSurveillance) -> None:
 
 def _note(state: ExchangeState, command: NoteSurveillance) -> list[Event]:
     return [
-        SurveillanceNoted(
-            EventKind.SURVEILLANCE_NOTED,
-            "",
-            command.topic,
-            command.subject,
-            command.text,
-            state.operator,
+        wire.whole(
+            SurveillanceNoted(
+                EventKind.SURVEILLANCE_NOTED,
+                "",
+                command.topic,
+                command.subject,
+                command.text,
+                state.operator,
+            )
         )
     ]
 

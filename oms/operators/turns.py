@@ -230,4 +230,4 @@ def _needs_left(state: ExchangeState, needs: Needs) -> Needs | None:
 
 
 def _progress(number: int, stage: TaskStage) -> Event:
-    return TaskProgressed(EventKind.TASK_PROGRESSED, "", number, int(stage))
+    return wire.whole(TaskProgressed(EventKind.TASK_PROGRESSED, "", number, int(stage)))
