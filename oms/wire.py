@@ -6,8 +6,9 @@ a function of this file, or `oms.events.table.decode`, has made of one:
     match read_command(command):
         case CancelOrder(symbol=symbol): ...
 
-A record without optional fields is its own plain form. One that has some passes `trimmed` on its
-way out, because the formats leave out optional fields at the end that have their defaults.
+A record passes `trimmed` on its way out, because the formats leave out optional fields at the end
+that have their defaults. `whole` keeps them. A command without optional fields may also be sent as
+it is, but the state machine returns only plain tuples.
 """
 
 from __future__ import annotations
