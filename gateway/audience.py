@@ -7,9 +7,9 @@ from typing import TypeAlias, TypeVar
 
 from replicated_exchange.native.events import NumberedEvents
 from replicated_exchange.oms.events import Event
-from replicated_exchange.oms.events.table import owner_of
 from replicated_exchange.oms.events.users import ALL_WEB_SESSIONS
 from replicated_exchange.oms.state.users import web_session
+from replicated_exchange.oms.wire import owner_of
 
 Reader = TypeVar("Reader")
 

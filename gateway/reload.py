@@ -21,7 +21,7 @@ from replicated_exchange.cluster.machine import system
 from replicated_exchange.gateway import grants
 from replicated_exchange.gateway.control import Refused, ReloadAnswer
 from replicated_exchange.gateway.order_entry import BaseOrderEntry, PastEvent
-from replicated_exchange.oms.events.table import owner_of
+from replicated_exchange.oms.wire import owner_of
 
 _CREDENTIALS: Final = (
     "username",

@@ -139,6 +139,12 @@ def session_of(command: Command) -> str:
     return session
 
 
+def owner_of(event: tuple[Any, ...]) -> str:
+    """Return the owner of an event of any kind, without the cost of a conversion."""
+    owner: str = event[1]
+    return owner
+
+
 def reader(command_class: type[_Record], *, may_omit: int = 0) -> Callable[[Command], _Record]:
     """Return a function that converts the commands of one class. It raises ValueError for a wrong
     number of fields. Old log entries may lack the last `may_omit` of the documented fields.

@@ -105,7 +105,7 @@ from replicated_exchange.oms.commands import HOME
 from replicated_exchange.oms.events import (
     EventKind,
 )
-from replicated_exchange.oms.events.table import owner_of
+from replicated_exchange.oms.wire import owner_of
 from replicated_exchange.protocols.fix import (
     NS_PER_SECOND,
     FixMessage,

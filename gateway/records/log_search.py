@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import AsyncGenerator, Callable, Collection
 from contextlib import aclosing
-from typing import Any, Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple, TypeAlias
 
 from replicated_exchange.cluster.gaps import Gaps
 from replicated_exchange.cluster.machine import system
@@ -25,16 +25,22 @@ from replicated_exchange.gateway.records.rows import (
     trade_row,
 )
 from replicated_exchange.oms.events import (
+    CancelRejected,
     EventKind,
+    ExecutionBusted,
     OrderExecuted,
     OrderFields,
+    OrderRejected,
     OrdStatus,
     RejectReason,
+    SystemEvent,
     SystemEventCode,
+    TradeBusted,
 )
 from replicated_exchange.oms.events.table import decode
 from replicated_exchange.oms.queries import catalog
 from replicated_exchange.oms.settlement_dates import BUST_DAYS
+from replicated_exchange.oms.wire import EventRecord
 
 Readers: TypeAlias = Callable[..., EventReader]
 """Makes a reader from the keywords `owners` and `kinds`."""
@@ -57,7 +63,19 @@ _OPEN: Final = (OrdStatus.NEW, OrdStatus.PARTIALLY_FILLED)
 class _Event(NamedTuple):
     seq: int
     time_ns: int
-    event: Any
+    event: EventRecord
+
+    @property
+    def order(self) -> OrderFields | CancelRejected:
+        """The event of a reader that selects only the steps of orders."""
+        assert isinstance(self.event, OrderFields | CancelRejected), self.event
+        return self.event
+
+    @property
+    def execution(self) -> OrderExecuted:
+        """The event of a reader that selects only executions."""
+        assert isinstance(self.event, OrderExecuted), self.event
+        return self.event
 
 
 class LogSearch:
@@ -102,13 +120,16 @@ class LogSearch:
             last = await self._last_before(reader, lambda each: each.time_ns >= query.to_ns)
         if query.match_number and not query.before:
             wanted = query.match_number
-            last = await self._last_before(reader, lambda each: each.event.match_number > wanted)
+            last = await self._last_before(
+                reader, lambda each: each.execution.match_number > wanted
+            )
         found: list[tuple[int, Row]] = []
         later_sides: dict[int, OrderExecuted] = {}
         next_seq, reached_ns, is_at_start = 0, 0, False
         async with aclosing(self._backwards(reader, last)) as windows:
             async for window in windows:
-                for seq, reached_ns, side in window:
+                for each in window:
+                    reached_ns, side = each.time_ns, each.execution
                     if reached_ns < query.from_ns or side.match_number < query.match_number:
                         break
                     other = later_sides.pop(side.match_number, None)
@@ -119,7 +140,7 @@ class LogSearch:
                         if len(found) == most:
                             next_seq = found[-1][0]
                             break
-                        found.append((seq, trade_row(reached_ns, side, other)))
+                        found.append((each.seq, trade_row(reached_ns, side, other)))
                 else:
                     if later_sides or not self._is_late(window):
                         continue
@@ -158,7 +179,7 @@ class LogSearch:
         until, days = min(self._end, self._old_busts_from), 0
         async with aclosing(self._forwards(reader, first_seq, until)) as events:
             async for seq, _, event in events:
-                if event.kind == EventKind.TRADE_BUSTED:
+                if isinstance(event, TradeBusted):
                     self._old_busts.add(event.match_number)
                 elif _starts_day(event) and seq > last_seq and (days := days + 1) > BUST_DAYS:
                     break
@@ -191,7 +212,7 @@ class LogSearch:
         is_deleted = found.is_start_deleted if name else self._start > 0
         return Found(rows[:ORDERS_MAX], int(has_more), found.searched_from_ns, is_deleted)
 
-    async def _present(self, members: Members, order_id: int, name: str) -> dict[int, Any]:
+    async def _present(self, members: Members, order_id: int, name: str) -> dict[int, OrderFields]:
         """By their ids, the orders that the state of a node has."""
         _, known = await catalog.KNOWN_ORDERS.read(self._nodes.ask, *members, order_id, name)
         orders = map(decode, known)
@@ -206,7 +227,7 @@ class LogSearch:
         async with aclosing(self._backwards(reader, self._end)) as windows:
             async for window in windows:
                 for seq, reached_ns, event in window:
-                    if event.kind == EventKind.SYSTEM_EVENT:
+                    if not isinstance(event, OrderFields):
                         if rows and _starts_day(event):
                             return Found(rows, 0, reached_ns)
                     elif event.cl_ord_id == name and _is_of(event, sessions, account):
@@ -217,15 +238,15 @@ class LogSearch:
                     return Found(rows, 1, reached_ns)
         return Found(rows, 0, reached_ns, self._start > 0)
 
-    async def _with_history(self, order_id: int, present: Any) -> Row | None:
+    async def _with_history(self, order_id: int, present: OrderFields | None) -> Row | None:
         """`present` is the order in the state of a node, if that has it."""
         accepts = self._readers(kinds=(EventKind.ORDER_ACCEPTED,))
-        after = await self._last_before(accepts, lambda each: each.event.order_id >= order_id)
+        after = await self._last_before(accepts, lambda each: each.order.order_id >= order_id)
         accept = await self._first(accepts, after, self._end)
-        is_whole = accept is not None and accept.event.order_id == order_id
+        is_whole = accept is not None and accept.order.order_id == order_id
         if not is_whole:
             oldest = await self._first(accepts, self._start, self._end)
-            if self._start == 0 or (oldest is not None and oldest.event.order_id < order_id):
+            if self._start == 0 or (oldest is not None and oldest.order.order_id < order_id):
                 return None  # the number belongs to no order, or to one that was entered just now
         known = accept.event if accept is not None and is_whole else present
         reader = self._readers(owners=None if known is None else (known.owner,), kinds=STEPS)
@@ -246,7 +267,7 @@ class LogSearch:
             has_ended = history.has_ended
             last = min(self._gaps.number_after(after + size - 1), self._end)
             async for each in self._forwards(reader, after, last):
-                if each.event.order_id == order_id:
+                if each.order.order_id == order_id:
                     history.take(each)
             after, size = last, _TAIL_EVENTS if history.has_ended else min(2 * size, _WINDOW_MAX)
             if has_ended:
@@ -260,7 +281,7 @@ class LogSearch:
                     kinds=(EventKind.EXECUTION_BUSTED, EventKind.ORDER_EXECUTED_AWAY)
                 )
                 async for each in self._forwards(busts, after, self._end):
-                    if each.event.order_id == order_id:
+                    if each.order.order_id == order_id:
                         history.take(each)
 
     # --- reading ---
@@ -320,7 +341,7 @@ class _History:
     def __init__(self) -> None:
         self.steps: list[Row] = []
         self.is_cut = self.has_fills_elsewhere = False
-        self.latest: Any = None
+        self.latest: OrderFields | None = None
         """The last event that describes the order."""
         self.standing: list[tuple[int, Row]] = []
         """Its trades that are not busted so far, for LogSearch._mark_busts."""
@@ -331,21 +352,21 @@ class _History:
 
     def take(self, each: _Event) -> None:
         event = each.event
-        if event.kind not in (EventKind.CANCEL_REJECTED, EventKind.ORDER_REJECTED):
+        if isinstance(event, OrderFields) and not isinstance(event, OrderRejected):
             self.latest = event
         if len(self.steps) == STEPS_MAX:
             self.is_cut = True
             return
         self.steps.append(step_row(*each))
         self.has_fills_elsewhere |= event.kind == EventKind.ORDER_EXECUTED_AWAY
-        if event.kind == EventKind.ORDER_EXECUTED:
+        if isinstance(event, OrderExecuted):
             self.standing.append((each.seq, {"match_number": event.match_number}))
-        elif event.kind == EventKind.EXECUTION_BUSTED:
+        elif isinstance(event, ExecutionBusted):
             self.standing = [one for one in self.standing if one[0] != event.execution_seq]
 
 
-def _starts_day(event: Any) -> bool:
-    return bool(event.code == SystemEventCode.START_OF_SYSTEM_HOURS)
+def _starts_day(event: EventRecord) -> bool:
+    return isinstance(event, SystemEvent) and event.code == SystemEventCode.START_OF_SYSTEM_HOURS
 
 
 def _fits(
@@ -359,10 +380,9 @@ def _fits(
     )
 
 
-def _is_of(event: Any, sessions: Collection[str] | None, account: str) -> bool:
+def _is_of(event: OrderFields, sessions: Collection[str] | None, account: str) -> bool:
     """Whether an order's event is of one of these sessions, and of this account ("": any). The
     rejection of an account that a session may not use belongs to the session."""
-    is_rejection = event.kind == EventKind.ORDER_REJECTED
-    is_foreign = is_rejection and event.reason == RejectReason.UNKNOWN_ACCOUNT
+    is_foreign = isinstance(event, OrderRejected) and event.reason == RejectReason.UNKNOWN_ACCOUNT
     is_of_account = not (account and event.account) or event.account == account or is_foreign
     return is_of_account and (sessions is None or event.owner in sessions)

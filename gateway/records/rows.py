@@ -79,7 +79,8 @@ class Found(NamedTuple):
 
 
 def order_row(event: Any) -> Row:
-    """An order as it is after one of its decoded events."""
+    """An order as it is after one of its decoded events. Here and in `step_row`, a row of the store
+    may stand for the event: it has the same attributes, but not the class."""
     terms = zip(Terms._fields, event.terms, strict=False)
     is_cancel_request = event.kind == EventKind.ORDER_CANCELED and event.orig_cl_ord_id
     return {

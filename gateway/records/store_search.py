@@ -21,6 +21,7 @@ from replicated_exchange.gateway.records.rows import (
     order_row,
     step_row,
 )
+from replicated_exchange.oms.events import OrderFields
 
 AskStore: TypeAlias = Callable[[str, Mapping[str, object]], Awaitable[list[Any] | None]]
 """Asks a question of posttrade/reports/questions.py. Returns the state of the store and then the
@@ -179,7 +180,7 @@ def _key(row: Row) -> int:
     return int(row["order_id"] or -row["history"][0]["event_seq"])
 
 
-def _order(stored: Row, present: Mapping[int, Any]) -> Row:
+def _order(stored: Row, present: Mapping[int, OrderFields]) -> Row:
     latest = SimpleNamespace(**stored["latest"])
     steps = (SimpleNamespace(**each) for each in stored["steps"])
     history = [step_row(step.event_seq, step.time_ns, step) for step in steps]

@@ -76,8 +76,8 @@ from replicated_exchange.oms.events import (
     RejectReason,
     SessionRestored,
 )
-from replicated_exchange.oms.events.table import owner_of
 from replicated_exchange.oms.state.users import web_session
+from replicated_exchange.oms.wire import owner_of
 
 WRITE_INTERVAL_S: Final = 0.5
 """A transaction writes each page that it touches, so fewer of them cost less. Queries do not wait

@@ -38,9 +38,9 @@ from replicated_exchange.oms.events import (
     OrdersCanceled,
 )
 from replicated_exchange.oms.events.order_fields import OrderFields
-from replicated_exchange.oms.events.table import EVENT_TYPES, decode, owner_of
+from replicated_exchange.oms.events.table import EVENT_TYPES, decode
 from replicated_exchange.oms.state.users import web_session
-from replicated_exchange.oms.wire import EventRecord
+from replicated_exchange.oms.wire import EventRecord, owner_of
 
 PATIENCE_S: Final = 10.0
 """How long a request waits for the exchange."""

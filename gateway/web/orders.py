@@ -46,11 +46,11 @@ from replicated_exchange.oms.events.table import (
     EVENT_TYPES,
     ORDER_CHANGES,
     account_in,
-    owner_of,
 )
 from replicated_exchange.oms.linked_orders import Link
 from replicated_exchange.oms.sources import notional_in
 from replicated_exchange.oms.state.users import web_session
+from replicated_exchange.oms.wire import owner_of
 
 ACCEPTED: Final = int(EventKind.ORDER_ACCEPTED)
 EXECUTED: Final = int(EventKind.ORDER_EXECUTED)

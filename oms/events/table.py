@@ -148,12 +148,6 @@ ACCOUNT_AT: Final = {
 """By kind: the place of the account in those events that name one."""
 
 
-def owner_of(event: Event) -> str:
-    """Return the owner of an event of any kind, without the cost of a conversion."""
-    owner: str = event[1]
-    return owner
-
-
 def account_in(event: Event) -> str:
     """Return the account that an event of any kind names, or "", without a conversion."""
     account: str = event[ACCOUNT_AT[event[0]]] if event[0] in ACCOUNT_AT else ""

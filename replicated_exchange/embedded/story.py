@@ -7,17 +7,26 @@ from collections.abc import Iterable
 from datetime import datetime, tzinfo
 from enum import IntEnum
 from operator import itemgetter
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from replicated_exchange.exchange.config.simulated_traders import SEATS
 from replicated_exchange.exchange.records.event_words import in_words
 from replicated_exchange.matching.types import OrderType, Side, TimeInForce
 from replicated_exchange.oms.events import (
-    ORDER_FIELDS,
     CancelReason,
+    CancelRejected,
     Event,
     EventKind,
+    ExecutionBusted,
+    OperatorActed,
+    OrderCanceled,
+    OrderExecuted,
+    OrderExecutedAway,
+    OrderFields,
+    OrderRejected,
+    SystemEvent,
     SystemEventCode,
+    TradingAction,
     TradingState,
 )
 from replicated_exchange.oms.events.schema import as_json
@@ -27,6 +36,7 @@ from replicated_exchange.oms.operators.table import command_text
 from replicated_exchange.oms.price import format_exactly
 from replicated_exchange.oms.state.users import web_session
 from replicated_exchange.oms.terms import as_terms
+from replicated_exchange.oms.wire import EventRecord, owner_of
 from replicated_exchange.protocols.web_reject_texts import reject_text
 
 if TYPE_CHECKING:
@@ -60,8 +70,8 @@ def story(nodes: Iterable[Node], since_ns: int, zone: tzinfo) -> str:
     found = [
         (time_ns, event)
         for time_ns, event in found
-        if (event.kind != EventKind.TRADING_ACTION or event.symbol in symbols)
-        and (event.kind != EventKind.SYSTEM_EVENT or event.code in _HOURS)
+        if (not isinstance(event, TradingAction) or event.symbol in symbols)
+        and (not isinstance(event, SystemEvent) or event.code in _HOURS)
     ]
     lines = [f"({len(found) - LINES_MAX:,} earlier events)"] if len(found) > LINES_MAX else []
     for time_ns, event in found[-LINES_MAX:]:
@@ -70,7 +80,7 @@ def story(nodes: Iterable[Node], since_ns: int, zone: tzinfo) -> str:
     return "\n".join(lines) or "The test has caused none."
 
 
-def _own(node: Node, since_ns: int) -> list[tuple[int, Any]]:
+def _own(node: Node, since_ns: int) -> list[tuple[int, EventRecord]]:
     store, is_home = node.events, not node.state.partitions.number
     first = max(store.first_event_seq, store.next_event_seq - _SEARCHED_MAX)
     return [
@@ -83,33 +93,34 @@ def _own(node: Node, since_ns: int) -> list[tuple[int, Any]]:
 
 
 def _is_shown(event: Event) -> bool:
-    kind, owner = event[:2]
+    kind = event[0]
+    owner = owner_of(event)
     return owner not in _OTHERS and (kind in _OF_ALL or (bool(owner) and kind in _OF_SESSIONS))
 
 
-def _sentence(event: Any) -> str:
+def _sentence(event: EventRecord) -> str:
     happened = re.sub("(?<=.)(?=[A-Z])", " ", type(event).__name__).lower()
-    if event._fields[: len(ORDER_FIELDS)] == ORDER_FIELDS:
+    if isinstance(event, OrderFields):
         return f"{_order(event)}: {_outcome(event, happened.removeprefix('order '))}"
-    if event.kind == EventKind.CANCEL_REJECTED:
+    if isinstance(event, CancelRejected):
         order = f"{_who(event)} order {event.order_id or event.orig_cl_ord_id}"
         return f"{order.rstrip()}: cancel or replace rejected: {reject_text(event)}"
-    if event.kind == EventKind.OPERATOR_ACTED:
+    if isinstance(event, OperatorActed):
         return f"operator: {command_text(event.command)}"
-    if event.kind == EventKind.SYSTEM_EVENT:
+    if isinstance(event, SystemEvent):
         return _HOURS[event.code]
-    if event.kind == EventKind.TRADING_ACTION:
+    if isinstance(event, TradingAction):
         return f"{event.symbol}: {_word(TradingState, event.trading_state)}"
     texts = in_words(as_json(tuple(event))).items()
     fields = (f"{name.replace('_', ' ')} {text}" for name, text in texts if text not in _EMPTY)
     return f"{happened}: {', '.join(fields)}"
 
 
-def _who(event: Any) -> str:
-    return str(event.account or event.owner.removeprefix(web_session("")))
+def _who(event: OrderFields | CancelRejected) -> str:
+    return event.account or event.owner.removeprefix(web_session(""))
 
 
-def _order(event: Any) -> str:
+def _order(event: OrderFields) -> str:
     price = format_exactly(event.price) if event.price else _word(OrderType, event.order_type)
     terms = f"{_word(Side, event.side)} {event.quantity:,} {event.symbol} at {price}"
     if stop_price := as_terms(getattr(event, "terms", ())).stop_price:
@@ -120,13 +131,14 @@ def _order(event: Any) -> str:
     return f"{_who(event)} order{number} ({terms})"
 
 
-def _outcome(event: Any, happened: str) -> str:
-    if event.kind == EventKind.ORDER_REJECTED:
+def _outcome(event: OrderFields, happened: str) -> str:
+    if isinstance(event, OrderRejected):
         return f"rejected: {reject_text(event)}"
-    if event.kind == EventKind.ORDER_CANCELED:
+    if isinstance(event, OrderCanceled):
         return f"canceled: {_word(CancelReason, event.reason)}"
-    if shares := getattr(event, "last_qty", 0):
-        happened += f" {shares:,} at {format_exactly(event.last_price)}, {event.leaves_qty:,} open"
+    if isinstance(event, OrderExecuted | OrderExecutedAway | ExecutionBusted) and event.last_qty:
+        trade = f"{event.last_qty:,} at {format_exactly(event.last_price)}"
+        happened += f" {trade}, {event.leaves_qty:,} open"
     return happened
 
 

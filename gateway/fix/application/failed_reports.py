@@ -15,7 +15,7 @@ from replicated_exchange.gateway.fix.application.report_templates import Reporte
 from replicated_exchange.gateway.fix.application.reports import ORDER_REPORTS
 from replicated_exchange.gateway.fix.application.texts import Message, news
 from replicated_exchange.oms.events import ORDER_FIELDS, Event
-from replicated_exchange.oms.events.table import owner_of
+from replicated_exchange.oms.wire import owner_of
 from replicated_exchange.protocols.fix_validation import printable
 
 _HEADLINE: Final = "A report is missing because of an internal error"

@@ -21,7 +21,7 @@ from replicated_exchange.gateway.order_entry import PastEvent
 from replicated_exchange.gateway.outage import OutageMonitor
 from replicated_exchange.gateway.partition_cache import Placement
 from replicated_exchange.oms.commands import HOME
-from replicated_exchange.oms.events.table import owner_of
+from replicated_exchange.oms.wire import owner_of
 
 _START_S: Final = 3.0
 """After this time a gateway that starts serves the partitions that it has reached."""

@@ -36,7 +36,8 @@ from replicated_exchange.oms.events import (
     SessionRestored,
     StatusSet,
 )
-from replicated_exchange.oms.events.table import decode, owner_of
+from replicated_exchange.oms.events.table import decode
+from replicated_exchange.oms.wire import owner_of
 from replicated_exchange.protocols.fix import NS_PER_SECOND, parse_utc_timestamp
 
 _OF_CALLS: Final = EventKind.ACCOUNT_CALLED, EventKind.CALL_ENDED
