@@ -10,7 +10,11 @@ delaying the others. The words are those of docs/internals/state-machine.md, "Lo
   (oms/partitions/waits.py).
 
 The later commands of a session wait behind its first one, because they build on each other. Work is
-counted in *units*. native/src/rules/waiting.c takes the same steps for the frequent commands.
+counted in *units*: `work.recent` has those that the current command has spent, and `waiting.owed`
+those that waiting commands may spend right after it.
+
+Each switch of `state.rules` is true under today's rules; the other branch replays old log entries.
+native/src/rules/waiting.c takes the same steps for the frequent commands.
 """
 
 from __future__ import annotations
@@ -61,7 +65,7 @@ from replicated_exchange.oms.trading.work import (
 _EVENT_UNITS: Final = 3
 """The cost of each event of a large command, whether the compiled core or Python has made it."""
 _COMMANDS_TOGETHER: Final = 100
-"""Waiting commands that follow released orders, and under rules 5 one ContinueWork."""
+"""The most waiting commands that run after released orders, and under rules 5 in a ContinueWork."""
 _ORDINARY_UNITS: Final = 2
 _COMMAND_UNITS: Final = 30
 """The cost of a waiting command of a kind that the compiled core has, and of any other."""
@@ -196,8 +200,9 @@ class Dispatcher:
         return is_entry_full or quotas.is_exceeded(session.account)
 
     def _give_way(self, session: Session) -> list[Command]:
-        """Let the other sessions go first, and this one's cancels of open orders. Return its new
-        mass cancels of one instrument, which may have found that busy."""
+        """Let the other sessions go first, and this one's cancels of open orders. Return the mass
+        cancels of one instrument that this pass meets in the session's queue. If that instrument
+        was busy when they arrived, they have not yet canceled anything early."""
         state = self._state
         mass_cancels: list[Command] = []
 
@@ -234,6 +239,7 @@ class Dispatcher:
             return None  # its handler rejects it
         declared, request = _read(command)
         if isinstance(request, c.OpenSession) and session.waits and state.rules.logons_pass:
+            # A member who has lost the connection could otherwise not cancel until the wait ends.
             events = open_ahead(state, session, request)
             if events:
                 return events
@@ -356,6 +362,7 @@ class Dispatcher:
         state = self._state
         cancels_many = declared.cancels_many is not None
         if isinstance(request, c.CloseSession):
+            # A close that a logon has overtaken no longer ends the session, and only cancels.
             cancels_many = session.cancel_on_disconnect or request.gateway_id == ONLY_CANCELS
         if cancels_many:
             symbol = declared.symbol(state, session, request)
@@ -369,7 +376,8 @@ class Dispatcher:
         return fair_access_commitments.awaited_by_change(state, order, time_ns)
 
     def _blocking_line(self, name: str, waiter: Waiter) -> str:
-        """The line in which a session's first command must go on waiting, or ""."""
+        """The line in which a session's first command must go on waiting, or "". `waiter.symbol`
+        is the name of its present line, which need not be that of an instrument."""
         if self._awaits_time(waiter.symbol) or self._is_busy(waiter.symbol):
             return waiter.symbol
         command = waiter.command
@@ -442,6 +450,7 @@ class Dispatcher:
         events = self._charge(state.sessions[name], event_count, ends_job=ends_job)
         if name in state.waiting.queues:
             return events
+        # `events` is empty here, because only a command in the queue can have canceled early.
         return [wire.whole(SessionContinues(EventKind.SESSION_CONTINUES, name))]
 
     def _make_room(self) -> list[Event]:
@@ -458,7 +467,7 @@ class Dispatcher:
             return events
         if not (state.work.busy or waiting.paused or waiting.reserved):
             # Only delays are left. They end last, because an early end changes what orders get.
-            events += release_until(state, _END_OF_TIME_NS, b"")
+            events += release_until(state, _END_OF_TIME_NS, random_number=b"")
             events += end_requests(state, _END_OF_TIME_NS)
         for _, symbol in state.work.of_instruments():
             events += finish_instrument(state, symbol)

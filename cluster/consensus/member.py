@@ -231,7 +231,7 @@ class Consensus:
             on_fatal=on_fatal,
         )
         self._gate = DiskGate(
-            journal, runtime, network, on_durable=self._durable, on_error=self._fail
+            journal, runtime, network, on_durable=self._durable, on_error=self.fail
         )
         self.elections = self._new_elections(may_vote)
         self.feed = LogFeed(self, runtime.time)
@@ -330,7 +330,7 @@ class Consensus:
     def _follow_members(self) -> None:
         if not self._stopped:
             self.links.follow({member.id: member.raft for member in self._members.known.nodes})
-            self._or_fail(self.epochs.settle)
+            self.or_fail(self.epochs.settle)
 
     def end_epoch(self) -> None:
         """Send the last commit index of this epoch, and forget what was promised in it."""
@@ -389,17 +389,17 @@ class Consensus:
         self._gate.close(flush=not self._failed)
         self._core.destroy()
 
-    def _fail(self, error: BaseException) -> None:
+    def fail(self, error: BaseException) -> None:
         if not self._failed:
             self._failed = self._stopped = True
             self.fast_path.close()
             self._on_fatal(error)
 
-    def _or_fail(self, step: Callable[..., None], *arguments: Any) -> None:
+    def or_fail(self, step: Callable[..., None], *arguments: Any) -> None:
         try:
             step(*arguments)
         except Exception as error:
-            self._fail(error)
+            self.fail(error)
 
     # --- state ---
 
@@ -514,8 +514,6 @@ class Consensus:
             self._core.apply_committed()
         self._schedule_tick()
 
-    fail, or_fail = _fail, _or_fail
-
     # --- the direct path ---
 
     def _review_fast_path(self) -> None:
@@ -575,7 +573,7 @@ class Consensus:
                 if not is_taken:
                     self._handle(peer_id, message)
         except Exception as error:
-            self._fail(error)
+            self.fail(error)
         self._review_fast_path()
 
     def _take_next_entry(self, peer_id: int, message: Message) -> bool:
@@ -765,6 +763,7 @@ class Consensus:
             self._delivery = None
             followed_term, _, _ = self._leader_position
             if message["term"] != followed_term:
+                # This may be the first sign of an election, whose cause the record still needs.
                 self._timer.other_stands(self._time())
                 self._note_end_of_term()
             self._followed_id = peer_id
@@ -823,7 +822,7 @@ class Consensus:
             )
             if self.is_leader:
                 self._core.step_down()
-            self._or_fail(self.elections.revoke_vote)
+            self.or_fail(self.elections.revoke_vote)
             self.epochs.forget_token()
         if self.observer is None:
             self._core.connected(peer_id)
@@ -846,7 +845,7 @@ class Consensus:
             self._remember_acknowledged(peer_id)
         self._core.disconnected(peer_id)
         if not self.is_leader and not self._stopped:
-            self._or_fail(self.elections.lost_connection, peer_id, self._time())
+            self.or_fail(self.elections.lost_connection, peer_id, self._time())
         self._schedule_tick()
 
     def _voter_left(self, peer_id: int) -> None:
@@ -876,7 +875,7 @@ class Consensus:
         self._plan_beat(now_s, idle_period_s)
         self.clock.beat(is_idle=idle_period_s > 0 and self._is_idle())
         if self.epochs.is_unsettled:
-            self._or_fail(self.epochs.settle)
+            self.or_fail(self.epochs.settle)
         if self.is_leader and self._gate.hangs:
             # Its heartbeats would prevent an election, although it can commit nothing.
             logger.error("a write to the journal hangs: no longer leading")
@@ -888,17 +887,17 @@ class Consensus:
             followed_term, _, heard_s = self._leader_position
             if followed_term:
                 self.outages.led(heard_s, by_this_node=False)
-            self._or_fail(self.elections.stand_if_due, now_s)
+            self.or_fail(self.elections.stand_if_due, now_s)
         if self.observer is None:
             self.elections.ask_for_positions(now_s)
         else:
             self._founding.note((0, 0), None, now_s)  # an observer never waits to found
-            self._or_fail(self.observer.beat)
+            self.or_fail(self.observer.beat)
         needs_tick = self._has_work()
         if self.is_leader and not needs_tick:
             if idle_period_s and self._is_idle():
                 # Every peer answers, so only the heartbeat is due, and that is cheaper than a tick.
-                self._or_fail(self._core.send_entries)
+                self.or_fail(self._core.send_entries)
             else:
                 needs_tick = bool(self.feed.waiting) or not self._core.is_kept_busy()
         if needs_tick:
@@ -985,7 +984,7 @@ class Consensus:
             if self.applied_index < self.commit_index:
                 self._schedule_tick()  # a backlog takes several ticks
         except Exception as error:
-            self._fail(error)
+            self.fail(error)
         self._ticking = False
         if not self._failed:
             self._note_changes()
@@ -1012,7 +1011,7 @@ class Consensus:
         self._last_view = view
         self._was_ready = is_ready
         self._led_term = core.term if core.is_leader else 0
-        self._or_fail(self._on_change)
+        self.or_fail(self._on_change)
         self._review_fast_path()
 
     def _started_leading(self) -> None:

@@ -74,7 +74,7 @@ MISTAKES: Final = (
         "the list of fills keeps a busted one",
         journal_tables,
         "store",
-        edited("change.event[0] == BUSTED", "False"),
+        edited("isinstance(change.report, ExecutionBusted)", "False"),
         noticed_by="v2_fills",
     ),
     Mutation(

@@ -25,7 +25,7 @@ static PyObject *leave(FastPath *way, size_t held_count, PyObject *result)
 {
     if (has_raised() && PyErr_ExceptionMatches(PyExc_Exception)) {
         PyObject *error = catch_exception(way);
-        SEND(way->Consensus, _fail, error);
+        SEND(way->Consensus, fail, error);
     }
     result = has_raised() ? NULL : Py_NewRef(result);
     release(way, held_count);
