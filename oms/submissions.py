@@ -77,7 +77,7 @@ def _struct_of(record_class: Any, kind: int | None = None) -> type[msgspec.Struc
         hint = _bounded(hints[name])
         fields.append((name, hint, optional[name]) if name in optional else (name, hint))
     return msgspec.defstruct(
-        record_class.__name__,
+        record_class.__name__.removeprefix("Full"),  # a refusal names the documented class
         fields,
         tag=kind,
         array_like=True,

@@ -8,6 +8,7 @@ import contextlib
 import difflib
 import inspect
 import json
+import math
 import os
 import shlex
 import shutil
@@ -438,6 +439,8 @@ class Exchange:
     ) -> None:
         """Let virtual time pass, with every simulated trader and each timer that is due. Without
         simulated traders, a time above ten minutes is a `jump_to`. At the real pace, any is."""
+        if not math.isfinite(days + hours + minutes + seconds):
+            raise ValueError("the duration is not a finite number: give one, such as minutes=5")
         span = timedelta(days=days, hours=hours, minutes=minutes, seconds=seconds)
         self._check_own_clock("advance")
         if span < timedelta():

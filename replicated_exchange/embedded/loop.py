@@ -190,7 +190,7 @@ class EmbeddedLoop(asyncio.SelectorEventLoop):
     def _has_request(self, sockets: Ready) -> bool:
         """Whether the user's code has sent something to a service."""
         for key, _ in sockets:
-            sender = self._peer_of(self._inner._transports.get(key.fd))
+            sender = self._sender_to(key)
             if sender is not None and not sender.is_service and not has_only_pong(key.fd):
                 return True
         return False
@@ -214,10 +214,7 @@ class EmbeddedLoop(asyncio.SelectorEventLoop):
         def of_socket(key: selectors.SelectorKey) -> float:
             assert delay_s is not None
             receiver = _host_of_key(key)
-            transport = self._inner._transports.get(key.fd)
-            if transport is not None and transport.is_closing():
-                transport = None  # a listening socket has got its descriptor
-            return delay_s(self._peer_of(transport), receiver) if receiver else 0.0
+            return delay_s(self._sender_to(key), receiver) if receiver else 0.0
 
         self._note_activity()
         self.poller.delay_s = None if delay_s is None else of_socket
@@ -295,6 +292,12 @@ class EmbeddedLoop(asyncio.SelectorEventLoop):
     def _abort(self, transport: asyncio.Transport, host: Host) -> None:
         if cast(Any, transport)._sock is not None:
             host.context().run(transport.abort)
+
+    def _sender_to(self, key: selectors.SelectorKey) -> Host | None:
+        """The host at the other end of a connection. asyncio lists a closed transport under its
+        descriptor until the garbage collector finds it, although another socket may have that."""
+        transport = self._inner._transports.get(key.fd)
+        return None if transport is None or transport.is_closing() else self._peer_of(transport)
 
     def _peer_of(self, transport: asyncio.Transport | None) -> Host | None:
         peer = None if transport is None else self._by_ends.get(_ends(transport)[::-1])

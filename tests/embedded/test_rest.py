@@ -1,6 +1,7 @@
 """While nothing is in flight, virtual time goes straight to the next timer that is due."""
 
 import asyncio
+import gc
 from contextlib import contextmanager
 from datetime import timedelta
 from itertools import pairwise
@@ -178,3 +179,35 @@ def test_a_run_has_the_same_results_with_and_without_rests():
     assert [event for _, event in events] == [event for _, event in waited_events]
     for (time_ns, _), (waited_ns, _) in zip(events, waited_events, strict=True):
         assert abs(time_ns - waited_ns) < 5_000_000
+
+
+@pytest.mark.slow
+def test_a_run_with_a_rest_does_not_depend_on_the_garbage_collector():
+    """After a minute, the signers of the audit trail start on the descriptors of closed sockets."""
+
+    def end_of_run(*, collects):
+        with new_exchange(rests=True) as exchange:
+            trader = exchange.trader("ACC1")
+            trader.buy("AAPL", 1, "99.00")
+            if collects:
+                gc.collect()
+            exchange.advance(seconds=70)
+            node = exchange.kill_leader()
+            trader.buy("AAPL", 1, "99.00")
+            exchange.restart(node)
+            return exchange.now
+
+    gc.disable()
+    try:
+        assert end_of_run(collects=False) == end_of_run(collects=True)
+    finally:
+        gc.enable()
+
+
+@pytest.mark.slow
+def test_a_duration_that_is_no_number_is_refused_with_a_sentence():
+    with Exchange(start="2027-03-01T10:00") as exchange:
+        for seconds in (float("nan"), float("inf")):
+            with pytest.raises(ValueError, match="not a finite number"):
+                exchange.advance(seconds=seconds)
+        exchange.advance(seconds=0.5)
