@@ -14,8 +14,12 @@ from typing import NamedTuple
 import msgpack
 
 from replicated_exchange.cluster.codec import BATCH_VERSION, pack, unpack
-from replicated_exchange.cluster.replication.replica import Replica
 from replicated_exchange.marketdata.feed import ItchFeed
+
+try:
+    from replicated_exchange.cluster.replication.replica import Replica
+except ModuleNotFoundError:  # the releases up to 1652e47a
+    from replicated_exchange.cluster.replica import Replica
 
 try:
     from replicated_exchange.exchange.service.replicated import ExchangeService
