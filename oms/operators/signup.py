@@ -21,6 +21,7 @@ from replicated_exchange.oms.commands import (
     RevokeInvitation,
     SetSignupRules,
     SetUserAddress,
+    as_tuples,
 )
 from replicated_exchange.oms.events import Event
 from replicated_exchange.oms.events.users import TO_WEB_GATEWAYS
@@ -70,7 +71,7 @@ def _rules_in(command: SetSignupRules) -> SignupRules:
         firm=command.firm,
         max_order_quantity=command.max_order_quantity,
         max_order_value=command.max_order_value,
-        limits=tuple(command.limits),
+        limits=as_tuples(command.limits),
     )
 
 
