@@ -40,7 +40,9 @@ OF_SERVERS = (
 )
 SHARED = (
     r"cluster(\.(machine.*|codec|service|server|server\.plain_text))?",  # clocks, encodings
-    r"exchange(\.(output|streams|config|config\.(errors|location|text_file)))?",  # texts
+    r"cluster\.node_status",  # types
+    r"exchange(\.(config|config\.(errors|location|text_file)))?",  # texts
+    r"exchange\.terminal(\.(output|streams))?",
 )
 EMBEDDED = """
 import pathlib

@@ -145,7 +145,7 @@ _Period = TypedDict("_Period", {"from": str, "to": str})
 
 
 class _Extent(_Period):
-    """The keys that a segment and a day have in the JSON of `exchange archive list`."""
+    """The keys that a segment and a day have in the JSON of `exchange records archive list`."""
 
     first_event: int
     last_event: int
