@@ -498,7 +498,7 @@ class _Copier:
     def add_processes(self) -> None:
         """Add the files that must not be ahead of the nodes."""
         config, node_id, included = self._config, self._plan.node_id, self._plan.included
-        event_seq = self._plan.status["event_seq"] if self._plan.status else 0
+        event_seq = self._plan.status.get("event_seq", 0) if self._plan.status else 0
         for _, path, name, _ in self._of_processes(Backup.BEFORE):
             with suppress(FileNotFoundError):  # its process has deleted it since
                 self._copy(path, name)
