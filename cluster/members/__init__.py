@@ -1,1 +1,1 @@
-"""Who belongs to a cluster, and what each name may do. Pure."""
+"""The identity and the members of a cluster, and the roles of their names. Pure."""
