@@ -295,14 +295,27 @@ static uint8_t *answer_restated(uint8_t *at, const Outbound *outbound, OrderEven
     return reader->failed ? NULL : at;
 }
 
+/* Whether the event's class takes this number of fields. An answer stops reading as soon as it
+ * knows that the order is not live, and would not notice that fields are missing. */
+static bool is_whole(uint64_t kind, size_t fields)
+{
+    /* Behind ORDER_FIELDS. */
+    static const struct {
+        size_t least, most;
+    } MORE[] = {[ORDER_ACCEPTED] = {0, 3}, [ORDER_EXECUTED] = {4, 7}, [ORDER_CANCELED] = {3, 7},
+                [ORDER_REPLACED] = {1, 4}, [ORDER_REDUCED] = {1, 5},  [ORDER_RESTATED] = {1, 3}};
+    return kind < Py_ARRAY_LENGTH(MORE) && fields >= ORDER_FIELDS + MORE[kind].least &&
+           fields <= ORDER_FIELDS + MORE[kind].most;
+}
+
 /* Outbound.message */
 static uint8_t *write_answer(uint8_t *at, const Outbound *outbound, Reader reader)
 {
-    read_array(&reader);
+    size_t fields = read_array(&reader);
     uint64_t kind = read_unsigned(&reader);
     OrderEvent event = {.order = read_order_fields(&reader)};
     event.reader = reader;
-    switch (reader.failed ? 0 : kind) {
+    switch (reader.failed || !is_whole(kind, fields) ? 0 : kind) {
     case ORDER_ACCEPTED: return answer_accepted(at, outbound, &event);
     case ORDER_EXECUTED: return answer_executed(at, outbound, &event);
     case ORDER_CANCELED: return answer_canceled(at, outbound, &event);

@@ -15,7 +15,17 @@ from replicated_exchange import native
 from replicated_exchange.gateway.ouch.outbound import Outbound
 from replicated_exchange.gateway.ouch.stream import MessageStream
 from replicated_exchange.matching.types import SelfTradeAction
-from replicated_exchange.oms.events import CancelReason, EventKind, Liquidity
+from replicated_exchange.oms.events import (
+    CancelReason,
+    EventKind,
+    Liquidity,
+    OrderAccepted,
+    OrderCanceled,
+    OrderExecuted,
+    OrderFields,
+    OrderReduced,
+)
+from replicated_exchange.oms.events.table import decode
 from replicated_exchange.protocols.soupbintcp import encode_sequenced_data
 
 pytestmark = [pytest.mark.skipif(not native.IS_COMPILED, reason=native.WHY_NOT), pytest.mark.slow]
@@ -59,6 +69,20 @@ def test_the_core_reports_each_kind_of_prevented_trade(tmp_path, action, liquidi
     assert Outbound(live).add_frequent(5, stream, as_the_client_has_them([(1, event)]), 0) == 1
     assert stream.flush() == (encode_sequenced_data(Outbound(live).message(event, 5)), 1)
     stream.close()
+
+
+def test_the_core_takes_only_the_numbers_of_fields_that_a_class_takes(tmp_path):
+    """No order is live, so the core has no need to read an event to its end."""
+    _, events = play(tmp_path, 1, 60, spoiled=0)
+    stream, kinds = MessageStream(tmp_path / "1.messages"), set()
+    for event in events:
+        padded = (*decode(event), 0)
+        for length in range(len(OrderFields._fields), len(padded) + 1):
+            offered = as_the_client_has_them([(1, padded[:length])])
+            if Outbound({}).add_frequent(5, stream, offered, 0):
+                kinds.add(type(decode(padded[:length])))
+    stream.close()
+    assert kinds >= {OrderAccepted, OrderExecuted, OrderCanceled, OrderReduced}
 
 
 def test_the_live_orders_are_those_of_a_dict():
