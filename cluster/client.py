@@ -562,7 +562,8 @@ class ClusterClient:
     async def _rest(self, pause_s: float) -> float:
         """Wait before the next attempt and return the next pause. The loss of the leader ends the
         wait, because the unreachable node may be the next leader."""
-        if self._loop.time() < self._hurry_until_s:
+        # A denied client has not lost the leader, and each attempt costs a node a TLS handshake.
+        if self._loop.time() < self._hurry_until_s and not self.denial:
             pause_s = _FIRST_PAUSE_S
         await wait_at_most(self._leader_lost, pause_s)
         return min(pause_s * 1.5, _LONGEST_PAUSE_S)

@@ -12,6 +12,7 @@ from support.ouch_trader import OuchTrader, trade
 from support.spare_lab import COPIES, GATEWAYS, NODES, Member, spare_lab
 
 from replicated_exchange.clients.fix_client import FixClientError, new_order_single
+from replicated_exchange.cluster import client
 from replicated_exchange.cluster.client_port import port
 from replicated_exchange.cluster.tools import admin
 from replicated_exchange.exchange.config.process_table import DROP_COPY, FIX, OUCH, WEB
@@ -115,6 +116,20 @@ async def test_a_session_that_loses_its_grant_waits_alone_and_misses_no_report(t
         assert [each.get(150) for each in buyer.answers(bid)] == ["0", "F"]
         for member in (buyer, seller):
             await member.client.stop()
+
+
+async def test_a_gateway_that_is_cut_off_does_not_flood_the_nodes(tmp_path, monkeypatch):
+    attempts, link = [], client.NodeLink
+
+    def counted_link(*arguments):
+        attempts.append(link(*arguments))
+        return attempts[-1]
+
+    async with embedded_exchange(tmp_path, tls=True) as exchange:
+        monkeypatch.setattr(client, "NodeLink", counted_link)
+        await withdraw(exchange, FIX, "CLIENT1")
+        assert 3 < len(attempts) < 100
+        await trade(exchange, "OUCH1", "CLIENT2", 1)
 
 
 async def withdraw(exchange, kind, session):
