@@ -245,7 +245,9 @@ def query_account_orders(state: ExchangeState, asked: QueryAccountOrders) -> lis
             reports.no_order_listed(asked.session, asked.request_id, account="", symbol="", side=0)
         ]
     return [
-        reports.order_listed_to(asked.session, order, asked.request_id, len(orders), remaining)
+        reports.order_listed_to(
+            asked.session, order, asked.request_id, total=len(orders), remaining=remaining
+        )
         for order, remaining in zip(orders, reversed(range(len(orders))), strict=True)
     ]
 

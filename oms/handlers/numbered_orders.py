@@ -219,7 +219,7 @@ def modify_numbered_order(state: ExchangeState, command: ModifyNumberedOrder) ->
         return []
     order.side = int(side)  # the book keeps all sales on one side
     if quantity == order.quantity:
-        modified = reports.order_event(EventKind.ORDER_MODIFIED, order, 0)
+        modified = reports.order_reduced(order, 0, kind=EventKind.ORDER_MODIFIED)
         return [reports.with_lasting_terms(modified, order, state.rules)]
     return _take_off(state, order, quantity, EventKind.ORDER_MODIFIED)
 
@@ -332,7 +332,7 @@ def _take_off(state: ExchangeState, order: Order, quantity: int, kind: EventKind
     trading = SpecialTrading(state, state.listings[order.symbol])
     canceled_qty = order.quantity - quantity
     unshown_qty = trading.reduce(order, quantity)
-    trading.report(reports.order_event(kind, order, canceled_qty), order)
+    trading.report(reports.order_reduced(order, canceled_qty, kind=kind), order)
     if unshown_qty:
         trading.events.append(
             reports.book_reduced(order, trading.listing.stock_locate, unshown_qty)

@@ -9,7 +9,7 @@ Unless stated otherwise, an undefined session gets no events.
 
 from __future__ import annotations
 
-from typing import Any, Final
+from typing import Final
 
 from replicated_exchange.matching.types import BUY, SELL
 from replicated_exchange.oms import wire
@@ -62,7 +62,7 @@ def query_order(state: ExchangeState, command: QueryOrder) -> list[Event]:
     if session is not None:
         order = session.names.target(cl_ord_id)
         if isinstance(order, Order):
-            return [_described(EventKind.ORDER_STATUS_REPORTED, order)]
+            return [reports.order_status_reported(order)]
     kind = EventKind.ORDER_STATUS_REPORTED
     return [reports.without_order(kind, owner, cl_ord_id, "", command.symbol, command.side)]
 
@@ -95,7 +95,9 @@ def query_orders(state: ExchangeState, command: FullQueryOrders) -> list[Event]:
         found, _, after = session.look_through(after, through, _WINDOW, *choice)
         order_ids += found
     return [
-        _described(EventKind.ORDER_LISTED, session.open_orders[each], request_id, total, later - n)
+        reports.order_listed(
+            session.open_orders[each], request_id, total=total, remaining=later - n
+        )
         for n, each in enumerate(order_ids[:listed], start=1)
     ]
 
@@ -109,10 +111,6 @@ def charge(state: ExchangeState, units: int) -> None:
 def units_of_depth(state: ExchangeState, listing: Listing) -> int:
     """The work of Listing.depth that does not depend on the levels."""
     return len(listing.special) // _SPECIAL_PER_UNIT if state.rules.rations_work else 0
-
-
-def _described(kind: EventKind, order: Order, *more: Any) -> Event:
-    return reports.order_event(kind, order, *more, *reports.end_of_status(order))
 
 
 def query_instruments(state: ExchangeState, command: QueryInstruments) -> list[Event]:

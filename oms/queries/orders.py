@@ -81,7 +81,7 @@ def _listed(session: Session, order_ids: list[int]) -> Steps[list[Any]]:
 
 
 def _as_event(order: Order | int | None) -> tuple[Any, ...]:
-    return order_listed_to(order.owner, order, "", 0, 0) if isinstance(order, Order) else ()
+    return order_listed_to(order.owner, order) if isinstance(order, Order) else ()
 
 
 @Stepwise

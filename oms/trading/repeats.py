@@ -58,8 +58,7 @@ def _content(state: ExchangeState, order: Order) -> tuple[Any, ...]:
 
 def duplicate_of(state: ExchangeState, order: Order) -> Event:
     """The OrderRejected for a request that has the name of this order."""
-    reason = reports.reason_fields((RejectReason.DUPLICATE_CL_ORD_ID, order.cl_ord_id, ""))
-    event = reports.order_event(EventKind.ORDER_REJECTED, order, *reason)
+    event = reports.order_rejected(order, (RejectReason.DUPLICATE_CL_ORD_ID, order.cl_ord_id, ""))
     return reports.with_lasting_terms(event, order, state.rules)
 
 

@@ -28,6 +28,7 @@ from replicated_exchange.oms.events import (
     Liquidity,
     OrderCanceled,
     OrderExecutedAway,
+    OrderFields,
     OrderReplaced,
     OrdStatus,
     SystemEvent,
@@ -49,12 +50,17 @@ _ACCEPTED: Final = int(EventKind.ORDER_ACCEPTED)
 _EXECUTED: Final = int(EventKind.ORDER_EXECUTED)
 _CANCELED: Final = int(EventKind.ORDER_CANCELED)
 _REPLACED: Final = int(EventKind.ORDER_REPLACED)
+_RESTATED: Final = int(EventKind.ORDER_RESTATED)
 _BOOK_ADDED: Final = int(EventKind.BOOK_ADDED)
 _BOOK_REDUCED: Final = int(EventKind.BOOK_REDUCED)
 _BOOK_DELETED: Final = int(EventKind.BOOK_DELETED)
 _BOOK_REPLACED: Final = int(EventKind.BOOK_REPLACED)
 _BOOK_EXECUTED: Final = int(EventKind.BOOK_EXECUTED)
 _STATUS_NEW: Final = int(OrdStatus.NEW)
+_OWNER: Final = OrderFields._fields.index("owner")
+_CL_ORD_ID: Final = OrderFields._fields.index("cl_ord_id")
+"""A CancelRejected has these two in the same places."""
+_PRICE: Final = OrderFields._fields.index("price")
 _BEFORE_MEMO: Final[dict[int, int]] = {
     EventKind.ORDER_CANCELED: OrderCanceled._fields.index("memo"),
     EventKind.ORDER_REPLACED: OrderReplaced._fields.index("memo"),
@@ -167,7 +173,7 @@ def order_executed_away(
     terms, link, *_ = *terms_and_link(order), (), ()
     trade = quantity, price, 0, int(Liquidity.REMOVED), terms, fee
     where = child.venue, child.child_id, exec_id
-    event = order_event(EventKind.ORDER_EXECUTED_AWAY, order, *trade, *where, link, fill_number)
+    event = (*order_event(EventKind.ORDER_EXECUTED_AWAY, order), *trade, *where, link, fill_number)
     return wire.trimmed(wire.read(OrderExecutedAway, event))
 
 
@@ -204,21 +210,71 @@ def order_replaced(
     """OrderReplaced: the order after the replace and before its executions. `limit` is the client's
     limit if it differs from the working price, as for a pegged order."""
     event = (*_order_state(_REPLACED, order, leaves_qty), orig_cl_ord_id)
-    return event if limit is None else (*event[:10], limit, *event[11:])
+    return event if limit is None else (*event[:_PRICE], limit, *event[_PRICE + 1 :])
 
 
-def order_event(kind: int, order: Order, *more: Any) -> Event:
-    """Any other event about an order: its current state, then `more`."""
-    return (*_order_state(int(kind), order, order.leaves_qty), *more)
+def order_event(kind: int, order: Order) -> Event:
+    """An event that has only the current state of an order."""
+    return _order_state(int(kind), order, order.leaves_qty)
 
 
-def order_listed_to(owner: str, order: Order, *more: Any) -> Event:
+def order_reduced(
+    order: Order, canceled_qty: int, *, reason: int = 0, kind: int = EventKind.ORDER_REDUCED
+) -> Event:
+    """OrderReduced, or an OrderModified, which starts with the same fields and has no reason."""
+    event = (*order_event(kind, order), canceled_qty)
+    prevented = terms = link = ()
+    return (*event, prevented, terms, link, reason) if reason else event
+
+
+def order_restated(order: Order) -> Event:
+    return (*_order_state(_RESTATED, order, order.leaves_qty), order.shown_qty)
+
+
+def order_adjusted(order: Order, cause: int, *, has_new_terms: bool = False) -> Event:
+    event = (*order_event(EventKind.ORDER_ADJUSTED, order), int(cause))
+    return (*event, *terms_and_link(order)) if has_new_terms else event
+
+
+def order_delayed(order: Order, *, release_ns: int, is_batched: bool) -> Event:
+    return (*order_event(EventKind.ORDER_DELAYED, order), release_ns, is_batched)
+
+
+def order_released(
+    order: Order, *, arrived_ns: int, release_ns: int, firm: str, is_marketable: bool
+) -> Event:
+    event = order_event(EventKind.ORDER_RELEASED, order)
+    return (*event, arrived_ns, release_ns, firm, is_marketable)
+
+
+def cancel_pending(order: Order, request: str, reason: int) -> Event:
+    return (*order_event(EventKind.CANCEL_PENDING, order), request, reason)
+
+
+def order_rejected(order: Order, refusal: Refusal) -> Event:
+    """OrderRejected with the state of an order that exists, and that the request has named."""
+    return (*order_event(EventKind.ORDER_REJECTED, order), *reason_fields(refusal))
+
+
+def order_status_reported(order: Order) -> Event:
+    return (*order_event(EventKind.ORDER_STATUS_REPORTED, order), *_end_of_status(order))
+
+
+def order_listed(order: Order, request_id: str, *, total: int, remaining: int) -> Event:
+    event = order_event(EventKind.ORDER_LISTED, order)
+    return (*event, request_id, total, remaining, *_end_of_status(order))
+
+
+def order_listed_to(
+    owner: str, order: Order, request_id: str = "", *, total: int = 0, remaining: int = 0
+) -> Event:
     """OrderListed for any session of the order's account, with the limit and the current terms."""
-    event = order_event(EventKind.ORDER_LISTED, order, *more)
-    return (event[0], owner, *event[2:10], limit_of(order), *event[11:], *end_of_status(order))
+    fields = list(order_listed(order, request_id, total=total, remaining=remaining))
+    fields[_OWNER], fields[_PRICE] = owner, limit_of(order)
+    return tuple(fields)
 
 
-def end_of_status(order: Order) -> tuple[Any, ...]:
+def _end_of_status(order: Order) -> tuple[Any, ...]:
     """The last fields of OrderStatusReported and OrderListed."""
     end = terms_and_link(order)
     return (*end, 1) if isinstance(order, LinkedOrder) and order.is_waiting_stop_loss else end
@@ -314,8 +370,9 @@ def reason_fields(refusal: Refusal) -> tuple[int, int | str, int | str]:
 
 def with_memo(events: list[Event], request: CancelOrder | ReplaceOrder, memo: bytes) -> list[Event]:
     """Put the memo of a cancel or a replace into its answer."""
+    asked_by = request.session, request.cl_ord_id
     for at, event in enumerate(events if memo else ()):
-        if event[0] in _BEFORE_MEMO and event[1:3] == (request.session, request.cl_ord_id):
+        if event[0] in _BEFORE_MEMO and (event[_OWNER], event[_CL_ORD_ID]) == asked_by:
             place = _BEFORE_MEMO[event[0]]
             empty = ((),) * (place - len(event))
             events[at] = (*event[:place], *empty, memo, *event[place + 1 :])

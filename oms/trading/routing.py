@@ -358,9 +358,7 @@ def cancel_later(
         return []
     parent.cancel_reason, parent.cancel_request = parent.cancel_reason or int(reason), request or ""
     state.expiries.discard(order)  # or each phase would wait for it
-    pending = reports.order_event(
-        EventKind.CANCEL_PENDING, order, parent.cancel_request, parent.cancel_reason
-    )
+    pending = reports.cancel_pending(order, parent.cancel_request, parent.cancel_reason)
     children = [routing.children[each] for each in parent.children] if is_first else []
     if is_liquidation(order) and reason in _OF_THE_CLIENT:
         children = []  # or a stream of cancels could keep the account from being liquidated

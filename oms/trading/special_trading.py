@@ -22,7 +22,6 @@ from replicated_exchange.oms.events import (
     AdjustmentCause,
     CancelReason,
     Event,
-    EventKind,
     TradingState,
 )
 from replicated_exchange.oms.state import work
@@ -131,9 +130,14 @@ class SpecialTrading(Midpoint):
     def _end_wait(self, order: Order) -> Ticket:
         ticket = fair_access_delays.leave(self.state, self.listing, order)
         order.order_reference_number = self.state.take_order_number()
-        is_marketable = fair_access_delays.could_trade(order, self.listing, ticket.limit)
-        wait = ticket.arrived_ns, ticket.release_ns, ticket.firm, is_marketable
-        self.report(reports.order_event(EventKind.ORDER_RELEASED, order, *wait), order)
+        released = reports.order_released(
+            order,
+            arrived_ns=ticket.arrived_ns,
+            release_ns=ticket.release_ns,
+            firm=ticket.firm,
+            is_marketable=fair_access_delays.could_trade(order, self.listing, ticket.limit),
+        )
+        self.report(released, order)
         return ticket
 
     def _end_delayed(self) -> bool:

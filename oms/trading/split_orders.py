@@ -13,7 +13,7 @@ from itertools import chain
 from replicated_exchange.matching.types import BUY, SELL, STOPS
 from replicated_exchange.oms.accounts.corporate_action_entitlements import ActionTerms
 from replicated_exchange.oms.commands import ExecutedSide
-from replicated_exchange.oms.events import AdjustmentCause, Event, EventKind
+from replicated_exchange.oms.events import AdjustmentCause, Event
 from replicated_exchange.oms.linked_orders import LinkRole
 from replicated_exchange.oms.state.ex_split import ExSplit
 from replicated_exchange.oms.state.exchange_state import ExchangeState
@@ -107,8 +107,7 @@ def _convert(trading: SpecialTrading, order: Order, split: ExSplit, through: int
     renumber(state, order)
     held_price = order.held_price * split.old_shares // split.new_shares
     order.hold(leaves_qty, limit if limit and order.side == BUY else max(limit, held_price))
-    more = int(AdjustmentCause.SPLIT), *reports.terms_and_link(order)  # any term may be new
-    trading.events.append(reports.order_event(EventKind.ORDER_ADJUSTED, order, *more))
+    trading.events.append(reports.order_adjusted(order, AdjustmentCause.SPLIT, has_new_terms=True))
 
 
 def _convert_terms(trading: SpecialTrading, order: SpecialOrder, split: ExSplit) -> None:

@@ -9,7 +9,6 @@ from replicated_exchange.oms.events import (
     AdjustmentCause,
     CancelReason,
     Event,
-    EventKind,
     TradingState,
 )
 from replicated_exchange.oms.state.exchange_state import ExchangeState
@@ -30,7 +29,6 @@ TRADE_THROUGH: Final = int(CancelReason.TRADE_THROUGH)
 PROBE, CHECK, SWEEP, REFRESH, END = map(int, Stage)
 VOLATILITY_HALT: Final = "T5"
 """The halt reason after an excessive price move (ITCH 5.0: Single Security Trading Pause)."""
-_RESTATED: Final = int(EventKind.ORDER_RESTATED)
 
 
 class Changes:
@@ -188,11 +186,11 @@ class Changes:
         self.events.append(charged(event, order, quantity, price, liquidity))
 
     def report_refresh(self, order: SpecialOrder) -> None:
-        self.report(reports.order_event(_RESTATED, order, order.shown_qty), order)
+        self.report(reports.order_restated(order), order)
         self.events.append(reports.book_added(order, self.listing.stock_locate))
 
     def report_adjustment(self, order: Order, cause: AdjustmentCause) -> None:
-        self.report(reports.order_event(EventKind.ORDER_ADJUSTED, order, int(cause)), order)
+        self.report(reports.order_adjusted(order, cause), order)
 
     def _report_deleted(self, displayed_number: int | None) -> None:
         """BookDeleted, if the order was displayed under a reference number."""

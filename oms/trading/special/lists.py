@@ -62,8 +62,10 @@ class Lists(Changes):
             self._end(order, CancelReason.TOO_MANY_WAITING)
         else:
             ticket = fair_access_delays.join(self.state, self.listing, order, limit, objection)
-            wait = ticket.release_ns, ticket.awaits_draw
-            self.report(reports.order_event(EventKind.ORDER_DELAYED, order, *wait), order)
+            delayed = reports.order_delayed(
+                order, release_ns=ticket.release_ns, is_batched=ticket.awaits_draw
+            )
+            self.report(delayed, order)
 
     def follow(self, order: Order, of_list: int = LINKED) -> None:
         """Let the rest of a list follow an order that has traded, shrunk or ended. While an entry
@@ -173,8 +175,7 @@ class Lists(Changes):
     def take_off(self, order: Order, canceled_qty: int, reason: int = 0) -> None:
         """Reduce an order without a request, and report it."""
         unshown_qty = self.reduce(order, order.quantity - canceled_qty)
-        end = ((), (), (), reason) if reason else ()
-        self.report(reports.order_event(EventKind.ORDER_REDUCED, order, canceled_qty, *end), order)
+        self.report(reports.order_reduced(order, canceled_qty, reason=reason), order)
         if unshown_qty:
             self.events.append(reports.book_reduced(order, self.listing.stock_locate, unshown_qty))
 

@@ -18,7 +18,7 @@ from replicated_exchange.matching.types import (
     opposite_side,
 )
 from replicated_exchange.oms.compiled import shares_within, sweep_in_core, trades_plainly
-from replicated_exchange.oms.events import CancelReason, EventKind, Liquidity
+from replicated_exchange.oms.events import CancelReason, Liquidity
 from replicated_exchange.oms.state.order_state import Order, is_among, terms_of
 from replicated_exchange.oms.state.trading_state import TRADING
 from replicated_exchange.oms.state.work_progress import MatchProgress
@@ -277,7 +277,7 @@ class Sweeps(Venues):
         event's field of that name."""
         if order.leaves_qty:
             order.record_replace(order.quantity - quantity)
-            event = reports.order_event(EventKind.ORDER_REDUCED, order, quantity)
+            event = reports.order_reduced(order, quantity)
         else:
             order.record_cancel()
             self.close(order)
