@@ -4,19 +4,22 @@ from __future__ import annotations
 
 import errno
 import os
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from typing import Final
 
 from replicated_exchange.cluster.codec import NO_HASH, NO_ROOM, Refusal
 
 NOT_LEADING: Final = "is not the leader"
-NOT_LISTENING: Final = "nothing listens at this address"
 NO_NODE_ANSWERS: Final = "no node answers: is the exchange up?"
 RUNBOOK: Final = "docs/operate/runbooks.md, A command stops all nodes"
 
 
 class Unreachable(Exception):
     """A node, or every node, does not answer."""
+
+
+class NotListening(Unreachable):
+    """Nothing listens at a node's address, so the node is simply down."""
 
 
 class InvalidCommand(Unreachable):
@@ -40,6 +43,14 @@ class NoRoom(ValueError):
     """A node's disk has no room for a snapshot."""
 
 
+class UnknownName(ValueError):
+    """A query names a firm, an account, a session or an instrument that does not exist."""
+
+
+class UnknownQuery(ValueError):
+    """A node lacks a query, because of its release or its settings."""
+
+
 class ClientRefused(Exception):
     """The cluster refused a client or a reader. `code` is for programs, the text for people."""
 
@@ -60,12 +71,15 @@ class Superseded(Exception):
     """A promotion of the other site has ended this node's history; the text says what to do."""
 
 
-def no_node_answers(problems: Iterable[object]) -> str:
+def are_all_down(problems: Iterable[object]) -> bool:
+    return all(isinstance(each, NotListening) for each in problems)
+
+
+def no_node_answers(problems: Collection[object]) -> str:
     """The sentence for Unreachable. It has each node's problem, unless all are simply down."""
-    texts = [str(each) for each in problems]
-    if all(text.endswith(NOT_LISTENING) for text in texts):
+    if are_all_down(problems):
         return NO_NODE_ANSWERS
-    return f"{NO_NODE_ANSWERS} {'; '.join(texts)}"
+    return f"{NO_NODE_ANSWERS} {'; '.join(map(str, problems))}"
 
 
 def refused_query(sentence: str) -> ValueError:
@@ -77,4 +91,8 @@ def refused_query(sentence: str) -> ValueError:
         return NoHash(sentence)
     if NO_ROOM in sentence or os.strerror(errno.ENOSPC) in sentence:
         return NoRoom(sentence)
+    if sentence.startswith("there is no "):
+        return UnknownName(sentence)
+    if sentence.startswith("unknown node query"):
+        return UnknownQuery(sentence)
     return ValueError(sentence)

@@ -29,7 +29,16 @@ from replicated_exchange.cluster.codec import (
     decode_log_answer,
 )
 from replicated_exchange.cluster.codec import Position as Position  # noqa: PLC0414
-from replicated_exchange.cluster.errors import ClientRefused, NoQuorum, Unreachable, no_node_answers
+from replicated_exchange.cluster.errors import (
+    NO_NODE_ANSWERS,
+    ClientRefused,
+    NoQuorum,
+    NotListening,
+    Unreachable,
+    are_all_down,
+    no_node_answers,
+    refused_query,
+)
 from replicated_exchange.cluster.gaps import Gaps
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.network.directory import note_members, voters_among
@@ -233,7 +242,9 @@ class EventReader:
     async def _query(self, node_id: int, *question: int | str) -> tuple[LogFacts, Any]:
         is_good, result = await self._ask_node(node_id, "node", ("log", *question))
         if not is_good:
-            raise ValueError(result) if question else ClientRefused(OLDER_PROGRAM, Refusal.OLD_NODE)
+            if question:
+                raise refused_query(str(result))
+            raise ClientRefused(OLDER_PROGRAM, Refusal.OLD_NODE)
         return decode_log_answer(result)
 
     async def _read_at(
@@ -377,7 +388,7 @@ class Search:
     served_s: float = field(default_factory=_awake_s)
     answering: set[int] = field(default_factory=set)
     refusals: dict[int, ClientRefused] = field(default_factory=dict)
-    problems: dict[int, str] = field(default_factory=dict)
+    problems: dict[int, str | NotListening] = field(default_factory=dict)
 
     def has_failed(self, node_id: int) -> bool:
         return node_id in self.refusals or node_id in self.problems
@@ -403,7 +414,8 @@ class Search:
             reasons = sorted({**self.problems, **self.refusals}.items())
             problems = [f"node {node_id}: {why}" for node_id, why in reasons]
             if not self.answering:
-                raise Unreachable(no_node_answers(problems))
+                are_down = are_all_down(why for _, why in reasons)
+                raise Unreachable(NO_NODE_ANSWERS if are_down else no_node_answers(problems))
             details = "".join(f"; {each}" for each in problems)
             nodes = ", ".join(map(str, sorted(self.answering)))
             raise NoQuorum(f"no node has a leader; nodes that answer: {nodes}{details}")
@@ -485,5 +497,7 @@ def _end_of(facts: LogFacts) -> Position:
     return Position(Gaps(facts.gaps).shard, facts.epoch, facts.last)
 
 
-def _why(error: Exception) -> str:
+def _why(error: Exception) -> str | NotListening:
+    if isinstance(error, ConnectionRefusedError):
+        return NotListening(reason(error))
     return "no answer" if isinstance(error, TimeoutError) else reason(error)

@@ -12,12 +12,7 @@ from typing import Final
 
 from replicated_exchange.cluster.client import ClusterClient
 from replicated_exchange.cluster.codec import Claim
-
-WAITS: Final = "spare: "
-"""Starts the answer of /readyz while a process waits for the name."""
-IS_READY: Final = f"{WAITS}ready to take over"
-"""Starts that answer while another process holds the name, and this one could replace it."""
-RAN_ALONE: Final = "the other process has run without a spare; restart it with this configuration"
+from replicated_exchange.cluster.server.readiness import IS_READY, RAN_ALONE, WAITS
 
 _POLL_S: Final = 0.1
 _AGAIN_S: Final = 1.0

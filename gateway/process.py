@@ -380,6 +380,10 @@ class GatewayProcess(ABC, Generic[Settings]):
         if problem := self.problem():
             return problem
         state = self._cluster.state if self._cluster is not None else ConnectionState.SEARCHING
+        return self._obstacle_in(state)
+
+    def _obstacle_in(self, state: ConnectionState) -> str:
+        """As `_not_ready`, when nothing but the connection to the nodes is in question."""
         is_ready = state is ConnectionState.READY and self._listener is not None
         return "" if is_ready else f"cluster {state}"
 

@@ -172,8 +172,9 @@ class WatchedExchange:
 
         async def find() -> tuple[str, ...]:
             reasons = await pairs.reasons_of(self.config, pair)
-            is_whole = not pairs.not_ready(reasons) and [*reasons.values()].count("") == 1
-            return tuple(sorted(reasons, key=reasons.__getitem__)) if is_whole else ()
+            serving = [each for each, answer in reasons.items() if answer.serves]
+            waiting = [each for each, answer in reasons.items() if answer.can_take_over]
+            return (*serving, *waiting) if len(serving) == len(waiting) == 1 else ()
 
         serves, waits = await wait_for(find, f"{name} serves or waits, with its spare", timeout_s)
         return serves, waits

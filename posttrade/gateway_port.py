@@ -32,11 +32,13 @@ _BODY_BYTES_MAX: Final = 1 << 20
 
 class Refusal(Exception):
     """A route refuses a request. The user reads the sentence. `status` is 400 (invalid), 403 (not
-    allowed), 404 (not found), 429 (too often) or 503 (try again)."""
+    allowed), 404 (not found), 429 (too often) or 503 (try again). `code` is for a caller that
+    acts on one particular cause."""
 
-    def __init__(self, status: int, sentence: str) -> None:
+    def __init__(self, status: int, sentence: str, code: str = "") -> None:
         super().__init__(sentence)
         self.status = status
+        self.code = code
 
 
 class Caller(Enum):
@@ -118,7 +120,7 @@ class GatewayPort:
                 caller = self.callers.get(request.match_info.route.resource)
                 await _check_certificate(self._admission, caller, request)
             except Refusal as refusal:
-                return _refused(refusal.status, str(refusal))
+                return _refused(refusal.status, str(refusal), refusal.code)
         return await answer_refusals(request, handler)
 
 
@@ -130,7 +132,7 @@ async def answer_refusals(
     try:
         return await handler(request)
     except Refusal as refusal:
-        return _refused(refusal.status, str(refusal))
+        return _refused(refusal.status, str(refusal), refusal.code)
 
 
 async def _check_certificate(
@@ -161,6 +163,6 @@ async def _check_certificate(
             )
 
 
-def _refused(status: int, sentence: str) -> web.Response:
-    body = json.dumps({"error": sentence})
+def _refused(status: int, sentence: str, code: str = "") -> web.Response:
+    body = json.dumps({"error": sentence, "code": code} if code else {"error": sentence})
     return web.Response(status=status, text=body, content_type="application/json")

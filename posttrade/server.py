@@ -138,10 +138,13 @@ class ConsumerTasks:
 
     def _status_of(self, consumer: ConsumerTask) -> PartStatus:
         facts = consumer.facts()
-        problem = str(self._problem_of(consumer))
+        problem = self._problem_of(consumer)
+        status: PartStatus = {**facts, "problem": str(problem)}
         if self._takeover and (later := self._takeover.behind(problem)):
-            return {**facts, "problem": problem, "later_events": later.facts()}
-        return {**facts, "problem": problem}
+            status["later_events"] = later.facts()
+        if problem:
+            status["has_bug"] = isinstance(problem, BugProblem)
+        return status
 
     def collect(self) -> Iterator[Metric]:
         """For prometheus_client."""

@@ -34,6 +34,8 @@ class PartFacts(TypedDict, total=False):
     # A part does not report these itself
     later_events: LaterEventsFacts
     """The server adds it while the part waits for the confirmation of a restore."""
+    has_bug: bool
+    """The problem is an internal error. Releases after 1652e47a send this with each problem."""
     behind_s: float | None
     """exchange/records/lags.py adds it to the answer of the process."""
 

@@ -17,6 +17,7 @@ from replicated_exchange.oms.events import (
     RejectReason,
     TradingState,
 )
+from replicated_exchange.oms.events.stop_faults import StopFault, stop_fault_in
 from replicated_exchange.oms.price import HIGHEST_PRICE, money_text
 from replicated_exchange.oms.terms import Instruction, text_before_the_upgrade
 
@@ -201,36 +202,37 @@ def _text(reason: RejectReason, found: int | str, limit: int | str, symbol: str)
 
 def _stop_text(found: str, limit: int | str) -> str:
     """`limit` is the tick size, or the price that a trail was measured against."""
-    if found == "triggered":
+    fault, value = stop_fault_in(found)
+    if fault is StopFault.TRIGGERED:
         return "the order has been triggered, so its stop price cannot change"
-    if found == "too_wide":
+    if fault is StopFault.TOO_WIDE:
         return (
             f"this trail would put the stop price at or below 0, because it is subtracted from "
             f"{_money(limit)}: choose a smaller one"
         )
-    what, _, value = found.rpartition(" ")
-    if what == "reached":
+    if fault is StopFault.REACHED:
         return (
             f"this trail amount would trigger the order at once, because it gives the stop price "
             f"{_money(value)} and the last trade was at {_money(limit)}: choose a larger one"
         )
-    if what == "trail_percent":
+    if fault is StopFault.TRAIL_PERCENT:
         return f"the trail percentage {_money(value)} must be above 0 and below 100"
-    if what == "other_unit":
+    if fault is StopFault.OTHER_UNIT:
         return (
             "a trailing stop cannot switch between an amount and a percentage: send the new "
             "trail in the unit of the order"
         )
-    if what == "beside_percent":
+    if fault is StopFault.BESIDE_PERCENT:
         return "an order that trails by a percentage takes no stop price"
-    what = "trail amount" if what else "stop price"
+    is_of_trail = fault is StopFault.TRAIL_AMOUNT
+    what = "trail amount" if is_of_trail else "stop price"
     if limit != "" and value.isdigit() and int(value) > HIGHEST_PRICE:
         return f"{what} {_money(value)} must be at most {_money(HIGHEST_PRICE)}: send a lower one"
     if limit != "":
         return f"{what} {_money(value)} must be above 0 and a multiple of {_money(limit)}"
-    if (what, value) == ("trail amount", "0"):
+    if is_of_trail and value == "0":
         return "a trailing stop order needs a trail amount above 0"
-    if what == "trail amount":
+    if is_of_trail:
         return "only a trailing stop order takes a trail amount"
     if value == "0":
         return (

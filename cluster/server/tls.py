@@ -28,7 +28,6 @@ from pathlib import Path
 from typing import Final, TypedDict, cast
 
 from replicated_exchange.cluster.codec import NO_ROLES_YET, TOOL_PREFIX
-from replicated_exchange.cluster.errors import NOT_LISTENING
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.members.access import CLIENT_PREFIX, OPERATOR, Names
 from replicated_exchange.cluster.server.connection_slots import ConnectionSlots
@@ -214,7 +213,7 @@ def is_open_to_others(secret: Path) -> bool:
 def reason(error: BaseException) -> str:
     """Why a handshake or a file failed, in a few words."""
     if isinstance(error, ConnectionRefusedError):
-        return NOT_LISTENING
+        return "nothing listens at this address"
     if isinstance(error, ssl.SSLCertVerificationError):
         return f"the certificate is not accepted: {error.verify_message}"
     if isinstance(error, ssl.SSLError) and error.reason:

@@ -32,6 +32,7 @@ from replicated_exchange.cluster.errors import (
     InvalidCommand,
     NoHash,
     NoRoom,
+    NotListening,
     no_node_answers,
     refused_query,
 )
@@ -100,7 +101,8 @@ async def query(
             is_answered, value = await link.ask(sink, request)
     except (OSError, TimeoutError, CodecError, ClientRefused) as error:
         why = "no answer" if isinstance(error, TimeoutError) else reason(error)
-        raise Unreachable(f"node at {address}: {why}") from error
+        failure = NotListening if isinstance(error, ConnectionRefusedError) else Unreachable
+        raise failure(f"node at {address}: {why}") from error
     if not is_answered:
         raise refused_query(str(value))
     return value

@@ -24,6 +24,7 @@ from replicated_exchange.exchange.config.shared_keys import (
 )
 from replicated_exchange.exchange.connections.nodes import Nodes
 from replicated_exchange.exchange.folders.exchange_ids import has_own_archive
+from replicated_exchange.exchange.terminal.output import WarningLine
 
 REMEDY: Final = "Correct the file that is wrong, and restart the processes of its site"
 _NAMED_MAX: Final = 20
@@ -38,7 +39,7 @@ class Comparison(NamedTuple):
     unknown: str = ""
 
     def warnings(self) -> list[str]:
-        return [f"WARNING: {self.text}. {REMEDY}"] if self.keys else []
+        return [WarningLine(f"{self.text}. {REMEDY}")] if self.keys else []
 
 
 def _digests(config: Config) -> Digests:

@@ -74,7 +74,7 @@ async def _read(config: Config, symbol: str, depth: int) -> Any:
         symbols = [each["symbol"] for each in (await get_json(address, "/symbols"))["symbols"]]
         if symbol not in symbols and symbol.upper() in symbols:
             symbol = symbol.upper()
-        if problem := await readiness(address):
+        if problem := (await readiness(address)).reason:
             if not symbols:
                 raise ExitWith(EXIT_UNREACHABLE, f"the books are not ready ({problem}): try again")
             warn(f"the book may be out of date: {problem}")

@@ -10,7 +10,7 @@ from replicated_exchange.exchange.commands.nodes import ask, ask_all, change_nam
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.terminal.output import first_lines, say
 from replicated_exchange.oms.events import AccountBooked, AccountCalled, ExecutionBusted
-from replicated_exchange.oms.operators.declaration import EFFECT
+from replicated_exchange.oms.operators.declaration import details_in
 from replicated_exchange.oms.price import format_due
 from replicated_exchange.oms.queries import catalog
 
@@ -71,11 +71,10 @@ def _calls(config: Config) -> dict[str, answers.Call]:
 def say_effects(config: Config, numbers: Sequence[int]) -> None:
     """Report on stderr the consequences that these waiting changes would have now."""
     lines = [
-        f"with change {change_name(number)}, {line.removeprefix(EFFECT)}"
+        f"with change {change_name(number)}, {effect}"
         for number in numbers
         if (change := ask(config, catalog.PROPOSAL, number))
-        for line in change["details"] or ()
-        if line.startswith(EFFECT)
+        for effect in details_in(change["details"] or ()).effects
     ]
     for line in first_lines(lines):
         say(line)

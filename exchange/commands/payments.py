@@ -31,7 +31,7 @@ from replicated_exchange.oms.commands import (
 from replicated_exchange.oms.events import Event
 from replicated_exchange.oms.operators.outcomes import result_of
 from replicated_exchange.oms.queries import catalog
-from replicated_exchange.oms.trading.payments import NOTHING_NEW, reference_problem
+from replicated_exchange.oms.trading.payments import reference_problem
 
 if TYPE_CHECKING:
     from replicated_exchange.oms import answers
@@ -81,8 +81,8 @@ def ask_about(warnings: Sequence[str], question: str, otherwise: str, *, yes: bo
 
 def repetition_in(events: Sequence[Event]) -> str:
     """The nodes' sentence if they had booked the command's reference before; otherwise ""."""
-    problem = result_of(events).problem
-    return problem if problem.endswith(NOTHING_NEW) else ""
+    result = result_of(events)
+    return result.problem if result.is_repetition else ""
 
 
 def await_confirmation(config: Config) -> None:

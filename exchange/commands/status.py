@@ -53,7 +53,7 @@ from replicated_exchange.exchange.status.pair_status import pair_lines, pair_sta
 from replicated_exchange.exchange.status.relay_status import relay_statuses
 from replicated_exchange.exchange.status.traders_status import read_status, status_line
 from replicated_exchange.exchange.supervision.lifecycle import chosen_partitions
-from replicated_exchange.exchange.terminal.output import Cells, Table, joined, report
+from replicated_exchange.exchange.terminal.output import Cells, Table, WarningLine, joined, report
 from replicated_exchange.exchange.terminal.partition_remedies import with_partition
 from replicated_exchange.gateway.relay.problems import relay_problems
 from replicated_exchange.oms.commands.partitions import HOME
@@ -141,10 +141,10 @@ def _report_partitions(config: Config) -> int:
         facts, (table, *lines), code = _examine(each)
         relays = system.run(relay_statuses(each))
         if code != EXIT_OK:
-            lines.insert(0, f"WARNING: {_AWAY[each.partition == HOME]}")
+            lines.insert(0, WarningLine(_AWAY[each.partition == HOME]))
         lines = [with_partition(each.partition, line) for line in lines]
         if code == EXIT_OK:
-            problems = [f"WARNING: {problem}" for problem in relay_problems(relays)]
+            problems = [WarningLine(str(problem)) for problem in relay_problems(relays)]
             lines += problems or [f"{joined(relays)}: up to date"]
         found.append({"partition": each.partition, **facts, "relays": relays})
         shown += ["", table._replace(title=each.labelled(table.title)), *lines]
@@ -168,16 +168,18 @@ def _examine(config: Config) -> tuple[_Facts, tuple[Table, *tuple[str, ...]], in
         lines += topology.upgrade_advice(members)
     stopped = [node["node_id"] for node in silent]
     facts["failures"] = failure_lines(config, stopped)
-    lines += [f"WARNING: {sentence}" for sentence in facts["failures"]]
+    lines += [WarningLine(sentence) for sentence in facts["failures"]]
     are_here = all(is_loopback(each.host) for each in config.node_addresses("node_http").values())
     if stopped and not (facts["quorum"] or facts["failures"] or are_here):
         lines.append(IF_ALL_STOP)
     lines += [facts["problem"]] if facts["problem"] else []
-    lines += [f"WARNING: {title}. {text}" for title, text in topology.problems(members)]
+    lines += [WarningLine(f"{title}. {text}") for title, text in topology.problems(members)]
     lines += [
-        f"WARNING: node {node['answered_by']} answers at {node['http']}, the address of node "
-        f"{node['node_id']}. Correct addresses.node_http, or remove node {node['node_id']} with "
-        "`exchange cluster nodes`"
+        WarningLine(
+            f"node {node['answered_by']} answers at {node['http']}, the address of node "
+            f"{node['node_id']}. Correct addresses.node_http, or remove node {node['node_id']} "
+            "with `exchange cluster nodes`"
+        )
         for node in silent
         if "answered_by" in node
     ]
@@ -188,32 +190,32 @@ def _examine(config: Config) -> tuple[_Facts, tuple[Table, *tuple[str, ...]], in
         if node.get("replaying"):
             lines.append(f"node {node['node_id']} is replaying its journal, and joins afterwards")
         problems = node.get("clock_warning"), node.get("disk_warning"), node.get("snapshot_problem")
-        lines += [f"WARNING: node {node['node_id']}: {each}" for each in problems if each]
+        lines += [WarningLine(f"node {node['node_id']}: {each}") for each in problems if each]
     for node in answering[:1]:  # all have the same warnings; the leader knows most about the others
         waits = [each["waits_for"] for each in answering if each.get("waits_for")]
         unheld = (UNHELD for each in answering if "unheld_loss" in each)  # only updated nodes know
         sentences = dict.fromkeys([*waits[:1], *unheld, *node.get("warnings", ())])
-        lines += [f"WARNING: {sentence}" for sentence in sentences]
+        lines += [WarningLine(sentence) for sentence in sentences]
         of_exchange = exchange_facts(node)
         if sentence := zone_warning(config, of_exchange.get("time_zone")):
-            lines.append(f"WARNING: {sentence}")
-        lines += [f"WARNING: {sentence}" for sentence in of_exchange.get("call_warnings", ())]
+            lines.append(WarningLine(sentence))
+        lines += [WarningLine(sentence) for sentence in of_exchange.get("call_warnings", ())]
         if far_marks := of_exchange.get("far_marks"):
             lines += _mark_warnings(far_marks["total"], far_marks["symbols"])
         if debtors := of_exchange.get("gains_wait_for"):
             lines.append(
-                f"WARNING: gains of other accounts cannot be withdrawn until the debts of "
-                f"{', '.join(debtors)} are covered: collect them, or bear the loss, and book that "
-                "with `exchange accounts deposit`"
+                WarningLine(
+                    f"gains of other accounts cannot be withdrawn until the debts of "
+                    f"{', '.join(debtors)} are covered: collect them, or bear the loss, and book "
+                    "that with `exchange accounts deposit`"
+                )
             )
     if config.partitions and facts["quorum"]:
         from replicated_exchange.exchange.commands.tied_sessions import stranded_orders
 
-        lines += [f"WARNING: {sentence}" for sentence in stranded_orders(config)]
+        lines += [WarningLine(sentence) for sentence in stranded_orders(config)]
     lines += hold_warnings(answering)
-    lines += [
-        f"WARNING: {node['signer_warning']}" for node in answering if "signer_warning" in node
-    ]
+    lines += [WarningLine(node["signer_warning"]) for node in answering if "signer_warning" in node]
     if config.addresses.posttrade is not None:
         newest: Any = max(answering, key=lambda node: node.get("event_seq", 0), default={})
         events = newest.get("event_seq", 0), newest.get("event_gaps", ())
@@ -237,7 +239,7 @@ def _examine(config: Config) -> tuple[_Facts, tuple[Table, *tuple[str, ...]], in
     if facts["quorum"] and answering[0].get("active_site", here) == here:
         pairs = system.run(pair_statuses(config, answering[0].get("clients_with_spare", ())))
         facts["spares"] = [pair._asdict() for pair in pairs]
-        lines += [*pair_lines(pairs), *(f"WARNING: {one.problem}" for one in pairs if one.problem)]
+        lines += [*pair_lines(pairs), *(WarningLine(one.problem) for one in pairs if one.problem)]
         lines += _scaled_gateways(config, facts)
     errors = system.run(internal_errors(config)) if answering else []
     facts["internal_errors"] = errors
@@ -248,11 +250,11 @@ def _examine(config: Config) -> tuple[_Facts, tuple[Table, *tuple[str, ...]], in
         files = system.run(compare_sites(config))
         facts["differing_keys"] = None if files.unknown else files.keys
         lines += files.warnings()
-    lines += [f"WARNING: {sentence}" for sentence in settings_warnings(config)]
+    lines += [WarningLine(sentence) for sentence in settings_warnings(config)]
     if (traders := read_status(config)) is not None:
         facts["traders"] = traders
         lines.append(status_line(traders))
-    facts["warnings"] = [line.split(": ", 1)[1] for line in lines if line.startswith("WARNING: ")]
+    facts["warnings"] = [line.sentence for line in lines if isinstance(line, WarningLine)]
     code = EXIT_OK if facts["quorum"] else EXIT_NO_QUORUM if answering else EXIT_UNREACHABLE
     table = Table(title, [table_rows[node["node_id"]] for node in facts["nodes"]])
     return facts, (table, *lines), code
@@ -266,17 +268,18 @@ def _scaled_gateways(config: Config, facts: _Facts) -> list[str]:
         return []
     why = system.run(reasons_of(config, gateways))
     absent = system.run(absent_among(gateways))
-    states = facts["web_gateways"] = {
-        each.name: "absent" if each.name in absent else why[each.name] or "ready"
+    facts["web_gateways"] = {
+        each.name: "absent" if each.name in absent else why[each.name].reason or "ready"
         for each in gateways
     }
-    ready = [*states.values()].count("ready")
+    present = {name: answer for name, answer in why.items() if name not in absent}
+    ready = sum(answer.serves for answer in present.values())
     return [
         f"web gateways: {ready} ready; they scale from {len(required)} to {len(gateways)}",
         *(
-            f"WARNING: {name} is not ready ({why[name]}): read its log"
-            for name in states
-            if states[name] not in ("ready", "absent")
+            WarningLine(f"{name} is not ready ({answer.reason}): read its log")
+            for name, answer in present.items()
+            if not answer.serves
         ),
     ]
 
@@ -286,9 +289,11 @@ def _mark_warnings(total: int, symbols: Sequence[str]) -> list[str]:
         return []
     more = f" and {total - len(symbols):,} more" if total > len(symbols) else ""
     return [
-        f"WARNING: the marks of {', '.join(symbols)}{more} are far from their last prices or from "
-        "other venues, so accounts may be valued wrongly, and liquidations may stall: see "
-        "`exchange risk marks`"
+        WarningLine(
+            f"the marks of {', '.join(symbols)}{more} are far from their last prices or from "
+            "other venues, so accounts may be valued wrongly, and liquidations may stall: see "
+            "`exchange risk marks`"
+        )
     ]
 
 

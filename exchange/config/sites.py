@@ -76,11 +76,3 @@ def check_here(sites: Sites) -> None:
     if sites.of_nodes and not sites.here:
         problem = "is not set, so this file is only for the witness"
         raise ConfigError("sites.here", problem, toml_text(sites.of_nodes[0]))
-
-
-WAITS_FOR_SITE = "waits until site "
-
-
-def waiting_text(sites: Sites) -> str:
-    """The answer of /readyz at a process of the site that does not take orders."""
-    return f"{WAITS_FOR_SITE}{sites.here} takes orders"

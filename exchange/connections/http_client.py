@@ -16,6 +16,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, cast
 from urllib.parse import quote
 
+from replicated_exchange.cluster.server.readiness import SERVES, SILENT, Readiness, readiness_in
 from replicated_exchange.cluster.settings import Address
 
 if TYPE_CHECKING:
@@ -143,7 +144,7 @@ async def _post(folder: Path, route: str, body: dict[str, str], timeout_s: float
 
 async def is_ready(address: Address, timeout_s: float = 1.0, *, has_https: bool = False) -> bool:
     """Whether /readyz answers 200."""
-    return not await readiness(address, timeout_s, has_https=has_https)
+    return (await readiness(address, timeout_s, has_https=has_https)).serves
 
 
 async def one_ready(addresses: Sequence[Address], timeout_s: float = 1.0) -> Address:
@@ -152,16 +153,16 @@ async def one_ready(addresses: Sequence[Address], timeout_s: float = 1.0) -> Add
     if len(addresses) == 1:
         return addresses[0]
 
-    async def ask(address: Address) -> tuple[Address, str]:
+    async def ask(address: Address) -> tuple[Address, Readiness]:
         return address, await readiness(address, timeout_s)
 
     asking, found = [asyncio.create_task(ask(each)) for each in addresses], addresses[0]
     try:
         for answer in asyncio.as_completed(asking):
-            address, reason = await answer
-            if not reason:
+            address, process = await answer
+            if process.serves:
                 return address
-            if reason != "no answer":
+            if not process.is_silent:
                 found = address
         return found
     finally:
@@ -169,16 +170,18 @@ async def one_ready(addresses: Sequence[Address], timeout_s: float = 1.0) -> Add
             task.cancel()
 
 
-async def readiness(address: Address, timeout_s: float = 1.0, *, has_https: bool = False) -> str:
-    """The reason that /readyz gives for not being ready, or "no answer"; "" for a ready process."""
+async def readiness(
+    address: Address, timeout_s: float = 1.0, *, has_https: bool = False
+) -> Readiness:
+    """Ask /readyz of a process."""
     try:
         answer = await _get(address, "/readyz", timeout_s, has_https)
         if answer.status == 200:
-            return ""
+            return SERVES
         text = json.loads(answer.text).get("reason") if answer.is_json else answer.text
-        return str(text or "").strip() or f"status {answer.status}"
+        return readiness_in(str(text or "").strip() or f"status {answer.status}")
     except (*CONNECT_ERRORS, ValueError):
-        return "no answer"
+        return SILENT
 
 
 async def node_statuses(

@@ -7,17 +7,18 @@ import asyncio
 import re
 from collections.abc import Callable, Iterable, Mapping
 from pathlib import Path
+from typing import Final
 
 from replicated_exchange.cluster.server.probe import is_listening
-from replicated_exchange.cluster.spares import IS_READY, WAITS
+from replicated_exchange.cluster.server.readiness import SILENT, ProcessState, Readiness
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.config.process_table import Process
 from replicated_exchange.exchange.config.settings import has_https
-from replicated_exchange.exchange.config.sites import WAITS_FOR_SITE
 from replicated_exchange.exchange.connections.http_client import CONNECT_ERRORS, get_text, readiness
 
-Reasons = Mapping[str, str]
-"""For each process by its name, the reason why it does not serve; "" if it serves."""
+Reasons = Mapping[str, Readiness]
+"""For each process by its name, whether it serves, and otherwise why not."""
+_STARTING: Final = Readiness(ProcessState.NOT_READY, "it is starting")
 
 
 def pair_of(config: Config, process: Process) -> list[Process]:
@@ -31,15 +32,17 @@ async def reasons_of(
     config: Config,
     processes: Iterable[Process],
     has_started: Callable[[str], bool] = lambda name: True,
-) -> dict[str, str]:
+) -> dict[str, Readiness]:
     """Ask /readyz of each process. One serves only if it also `has_started`, because until then
     another exchange might answer at its address. A process that waits has no such mark."""
 
-    async def ask(process: Process) -> tuple[str, str]:
-        name, reason = process.name, ""
-        if (is_up := has_started(name)) or config.spare_of(process):
-            reason = await readiness(process.http, has_https=has_https(config, process))
-        return name, reason or ("" if is_up else "it is starting")
+    async def ask(process: Process) -> tuple[str, Readiness]:
+        is_up = has_started(process.name)
+        if is_up or config.spare_of(process):
+            answer = await readiness(process.http, has_https=has_https(config, process))
+            if is_up or not answer.serves:
+                return process.name, answer
+        return process.name, _STARTING
 
     return dict(await asyncio.gather(*map(ask, processes)))
 
@@ -52,28 +55,18 @@ async def absent_among(processes: Iterable[Process]) -> set[str]:
 
 
 def not_ready(reasons: Reasons) -> dict[str, str]:
-    """The processes that neither serve nor are ready to take over."""
-    return {name: why for name, why in reasons.items() if why and not why.startswith(IS_READY)}
+    """The processes that neither serve nor are ready to take over, each with its reason."""
+    return {name: each.reason for name, each in reasons.items() if not each.is_well}
 
 
 def is_served(config: Config, process: Process, reasons: Reasons) -> bool:
     """Whether the process or the other one of its pair serves."""
-    return any(reasons.get(each.name) == "" for each in pair_of(config, process))
-
-
-def holds_name(reason: str) -> bool:
-    """Whether a process with this reason is the one of its pair that serves, ready or not."""
-    return reason != "no answer" and not reason.startswith((WAITS, WAITS_FOR_SITE))
+    return any(reasons.get(each.name, SILENT).serves for each in pair_of(config, process))
 
 
 def consent_path(config: Config, process: Process) -> Path:
     """While this empty file exists, a process may take over with a state that may be old."""
     return config.data_dir / "run" / f"{process.name}.take-over"
-
-
-def consent_text(process: Process) -> str:
-    """Ends each reason that an operator can override."""
-    return f"run `exchange recovery take-over {process.name}` on its machine"
 
 
 def doubted_in(metrics: str) -> int:

@@ -12,6 +12,7 @@ from replicated_exchange import native
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.members.access import OPERATOR
 from replicated_exchange.cluster.node_status import NodeStatus
+from replicated_exchange.cluster.server.readiness import Readiness
 from replicated_exchange.cluster.tools import admin
 from replicated_exchange.cluster.tools.topology import LAG_S_MAX, Topology, problems, topology
 from replicated_exchange.exchange.checks.site_files import Comparison, compare_sites
@@ -21,7 +22,7 @@ from replicated_exchange.exchange.config.process_table import NODE
 from replicated_exchange.exchange.config.settings import has_https
 from replicated_exchange.exchange.connections.http_client import build_of, leader_of, readiness
 from replicated_exchange.exchange.connections.nodes import Nodes
-from replicated_exchange.exchange.connections.pairs import absent_among, not_ready
+from replicated_exchange.exchange.connections.pairs import absent_among
 from replicated_exchange.exchange.doctor import sites, spares
 from replicated_exchange.exchange.doctor.check import Check, Fault, of_faults, skipped
 from replicated_exchange.exchange.doctor.clock import ERROR_S_MAX, SET_THE_CLOCK
@@ -55,7 +56,7 @@ class Seen(NamedTuple):
     statuses: Statuses
     errors: dict[int, str]
     """Why the other nodes gave no status."""
-    not_ready: dict[str, str]
+    not_ready: dict[str, Readiness]
     """The reason that each of these processes gives."""
     builds: dict[str, dict[str, str]]
     """The labels of exchange_build_info by process."""
@@ -98,7 +99,7 @@ async def _look(machine: Machine) -> Seen:
     return Seen(
         statuses,
         {node: str(answer) for node, answer in answers.items() if node not in statuses},
-        not_ready({each.name: why for each, why in asked if each.name not in absent}),
+        {each.name: why for each, why in asked if each.name not in absent and not why.is_well},
         {each.name: one for each, one in zip(config.processes(), builds, strict=True) if one},
         await _waiting_records(machine, statuses),
         await compare_sites(config),

@@ -9,20 +9,19 @@ from replicated_exchange.cluster.node_status import NodeStatus
 from replicated_exchange.cluster.sites.safety import facts_of, value_text
 from replicated_exchange.exchange.checks.site_files import REMEDY, Comparison
 from replicated_exchange.exchange.config.process_table import MARKET_DATA, WITNESS
-from replicated_exchange.exchange.config.sites import waiting_text
+from replicated_exchange.exchange.connections.pairs import Reasons
 from replicated_exchange.exchange.doctor.check import Check, Fault, of_faults, skipped
 from replicated_exchange.exchange.doctor.machine import Machine
 from replicated_exchange.exchange.records.posttrade_status import PostTradeStatus, post_trade_lines
-from replicated_exchange.exchange.terminal.output import joined
+from replicated_exchange.exchange.terminal.output import WarningLine, joined
 
 _START: Final = "Start each, read data/log/NAME.log on its machine, and allow its HTTP port."
-_WARNING: Final = "WARNING: "
 
 Statuses = Mapping[int, NodeStatus]
 
 
 def processes(
-    machine: Machine, reasons: Mapping[str, str], active_site: str | None, reading_site: str = ""
+    machine: Machine, reasons: Reasons, active_site: str | None, reading_site: str = ""
 ) -> Check:
     """`reasons` say why processes are not ready. At the other sites, the clients of the nodes must
     wait, except for market data at the reading site. `active_site` is None if there is one site, or
@@ -36,7 +35,9 @@ def processes(
     waits = active_site not in (None, sites.here)
     if sites.of_nodes and (not sites.here or [*machine.pids] == [WITNESS.name]):
         return skipped("peers.processes", "the witness need not reach the gateways of a site")
-    waiting = [name for name in twins if waits and reasons.get(name) == waiting_text(sites)]
+    waiting = [
+        name for name in twins if waits and name in reasons and reasons[name].site == sites.here
+    ]
     faults = []
     if missing := [name for name in reasons if name not in waiting]:
         state = "neither ready nor waiting" if waits else "not ready"
@@ -81,9 +82,7 @@ def records(waiting: PostTradeStatus | None) -> Check:
         "Fix that before a promotion: see 'Records at the waiting site' in "
         "docs/operate/disaster-recovery.md."
     )
-    faults = [
-        Fault(each.removeprefix(_WARNING), remedy) for each in lines if each.startswith(_WARNING)
-    ]
+    faults = [Fault(each.sentence, remedy) for each in lines if isinstance(each, WarningLine)]
     return of_faults(name, faults, lines[0] if lines else "this site keeps no records of its own")
 
 

@@ -72,6 +72,10 @@ def check_unlocked(folders: Iterable[Path]) -> None:
         raise ConfigError(str(locked), problem)
 
 
+class PlainTemporaryFolder(ConfigError):
+    """The folders without encryption include a temporary one, which the environment names."""
+
+
 def check_encrypted(
     config: Config, folders: Iterable[Path], environment: Mapping[str, str] = os.environ
 ) -> None:
@@ -82,7 +86,8 @@ def check_encrypted(
         check_unlocked(surveyed := storage.survey(folders))
         if plain := [path for path, how in surveyed.items() if not how]:
             found = several([storage.describe(path, "") for path in plain], "; ")
-            raise ConfigError("require_encryption", f"{found}. {storage.remedy(plain)}")
+            refusal = PlainTemporaryFolder if any(map(storage.is_temporary, plain)) else ConfigError
+            raise refusal("require_encryption", f"{found}. {storage.remedy(plain)}")
 
 
 def check_start(config: Config, processes: Iterable[Process]) -> None:
@@ -145,6 +150,9 @@ class Storage:
         mount = self._mount_of(path)
         where = f" ({mount.kind} mounted at {mount.point})" if mount else ""
         return f"{path} is on storage without known encryption{where}"
+
+    def is_temporary(self, folder: Path) -> bool:
+        return folder in self._temporary
 
     def remedy(self, plain: list[Path]) -> str:
         """The sentences for these folders without protection."""

@@ -12,7 +12,7 @@ from typing import Final
 from replicated_exchange.cluster.machine import disk_steps, system
 from replicated_exchange.cluster.server.http_library import aiohttp, tcp_connector
 from replicated_exchange.cluster.settings import Address
-from replicated_exchange.posttrade.history.answers import DayList, FileFacts
+from replicated_exchange.posttrade.history.answers import BEING_WRITTEN, DayList, FileFacts
 
 PATIENCE_S: Final = 1_800.0
 """How long a file may take to be written."""
@@ -29,6 +29,19 @@ class HistoryError(Exception):
     """The process has refused a request, or a file has arrived damaged."""
 
 
+class BeingWritten(HistoryError):
+    """The file is not complete yet. Ask again."""
+
+
+def error_in(refusal: Mapping[str, str]) -> HistoryError:
+    sentence = refusal["error"]
+    # A process of release 1652e47a or earlier sends no code.
+    is_uncoded = "code" not in refusal and "is being written" in sentence
+    if refusal.get("code") == BEING_WRITTEN or is_uncoded:
+        return BeingWritten(sentence)
+    return HistoryError(sentence)
+
+
 @asynccontextmanager
 async def _get(
     address: Address, path: str, query: Mapping[str, str]
@@ -41,7 +54,7 @@ async def _get(
     ):
         if response.status != 200:
             if response.content_type == "application/json":
-                raise HistoryError((await response.json())["error"])
+                raise error_in(await response.json())
             hint = "restart it with history.enabled = true"
             raise HistoryError(f"the post-trade process answers {response.status}: {hint}")
         yield response
@@ -84,8 +97,8 @@ async def _described(address: Address, name: str) -> FileFacts:
             async with _get(address, "file", {"name": name, "fresh": "1"}) as response:
                 facts: FileFacts = await response.json()
                 return facts
-        except HistoryError as error:
-            if "is being written" not in str(error) or system.monotonic() > end_s:
+        except BeingWritten:
+            if system.monotonic() > end_s:
                 raise
         await asyncio.tasks.sleep(0.1)
 

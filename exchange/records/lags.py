@@ -16,7 +16,7 @@ from replicated_exchange.cluster.tools.consumer_lags import events_after, positi
 from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.connections.nodes import Nodes
-from replicated_exchange.exchange.terminal.output import counted
+from replicated_exchange.exchange.terminal.output import WarningLine, counted
 from replicated_exchange.posttrade.status import PartStatus
 
 if TYPE_CHECKING:
@@ -107,7 +107,7 @@ def _is_late(lag: PartStatus | SignerLag, uptime_s: float, limit_s: float) -> bo
 def late_parts(parts: dict[str, PartStatus], uptime_s: float) -> list[str]:
     """Warnings. The nodes have their own for the archive."""
     return [
-        f"WARNING: {name} is {lag_text(part)}: {_RUNBOOK}"
+        WarningLine(f"{name} is {lag_text(part)}: {_RUNBOOK}")
         for name, part in parts.items()
         if name != "archive" and not part["problem"] and _is_late(part, uptime_s, LATE_S)
     ]
@@ -122,8 +122,10 @@ def signer_lines(
     slowest = max(known, key=lambda each: each["behind"] or 0)
     uptimes_s = {one["node_id"]: one["uptime_s"] for one in nodes if "signer_warning" not in one}
     return [f"signers: {lag_text(slowest)}; they sign every {checkpoint_s} s"] + [
-        f"WARNING: the signer of node {each['node_id']} is {lag_text(each)}: check the log of that "
-        "node, and the load of its machine"
+        WarningLine(
+            f"the signer of node {each['node_id']} is {lag_text(each)}: check the log of that "
+            "node, and the load of its machine"
+        )
         for each in known
         if _is_late(each, uptimes_s.get(each["node_id"], 0), checkpoint_s + LATE_S)
     ]

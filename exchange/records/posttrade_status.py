@@ -6,13 +6,14 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING, TypedDict
 
 from replicated_exchange.cluster.gaps import Gaps
+from replicated_exchange.cluster.server.readiness import site_text
 from replicated_exchange.cluster.tools.consumer_lags import OF_PARTITION
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.config.process_table import POST_TRADE
-from replicated_exchange.exchange.config.sites import waiting_text
 from replicated_exchange.exchange.connections.http_client import readiness
 from replicated_exchange.exchange.connections.serving_records import WAITING_PATH, first_answer
 from replicated_exchange.exchange.records.lags import lag_text
+from replicated_exchange.exchange.terminal.output import WarningLine
 from replicated_exchange.posttrade.status import PartStatus
 
 if TYPE_CHECKING:
@@ -52,14 +53,13 @@ async def post_trade_status(
 
 async def why_it_waits(config: Config) -> str:
     """A refusal for commands that need the serving process; "" unless it waits for its site."""
-    sentence, asked = (
-        waiting_text(config.sites),
-        config.processes(POST_TRADE) * bool(config.sites.here),
-    )
-    if sentence not in [await readiness(each.http, _TIMEOUT_S) for each in asked]:
+    here = config.sites.here
+    asked = config.processes(POST_TRADE) if here else ()
+    answers = [await readiness(each.http, _TIMEOUT_S) for each in asked]
+    if not any(answer.site == here for answer in answers):
         return ""
     return (
-        f"the post-trade process {sentence}. Run this command at the active site, which "
+        f"the post-trade process {site_text(here)}. Run this command at the active site, which "
         "`exchange status` names, or first run `exchange site promote` here"
     )
 
@@ -67,12 +67,12 @@ async def why_it_waits(config: Config) -> str:
 def post_trade_lines(status: PostTradeStatus) -> list[str]:
     """One line with the lag of all parts, and a warning for each part that waits or alerts."""
     if not status["reachable"]:
-        return [f"WARNING: the post-trade process does not answer at {status['http']}"]
+        return [WarningLine(f"the post-trade process does not answer at {status['http']}")]
     parts = status["parts"]
     lags = ", ".join(f"{name} {_lag(part)}" for name, part in parts.items() if "behind" in part)
     waiting = ((name, part["problem"]) for name, part in parts.items() if part["problem"])
-    warnings = [f"WARNING: {name} waits: {problem}" for name, problem in waiting]
-    warnings += [f"WARNING: {part['alert']}" for part in parts.values() if "alert" in part]
+    warnings: list[str] = [WarningLine(f"{name} waits: {problem}") for name, problem in waiting]
+    warnings += [WarningLine(part["alert"]) for part in parts.values() if "alert" in part]
     return [f"post-trade: {lags}", *warnings] if lags else warnings
 
 
@@ -98,8 +98,10 @@ def only_copy(status: PostTradeStatus, oldest_event_seq: int) -> list[str]:
         return []
     remedy = "" if "archive" in status["parts"] else ", and configure an archive"
     return [
-        f"WARNING: the store is the only copy of the orders and trades before event {oldest}: "
-        f"back it up with `exchange backup`{remedy}"
+        WarningLine(
+            f"the store is the only copy of the orders and trades before event {oldest}: "
+            f"back it up with `exchange backup`{remedy}"
+        )
     ]
 
 
@@ -110,6 +112,6 @@ def hold_warnings(nodes: Sequence[NodeStatus]) -> list[str]:
     for node in nodes:
         for part, hold in node.get("holds", {}).items():
             if hold["warning"]:
-                sentence = f"WARNING: node {node['node_id']}: {hold['warning']}"
+                sentence = WarningLine(f"node {node['node_id']}: {hold['warning']}")
                 found.setdefault((part, hold["has_lost"]), "" if node is nodes[0] else sentence)
     return [*filter(None, found.values())]

@@ -10,7 +10,8 @@ from collections.abc import Sequence
 from contextlib import suppress
 from typing import Final, Literal, overload
 
-from replicated_exchange.exchange.connections.pairs import doubted_in, holds_name
+from replicated_exchange.cluster.server.readiness import SERVES, SILENT, Readiness, readiness_in
+from replicated_exchange.exchange.connections.pairs import doubted_in
 from replicated_exchange.exchange.roll.kubernetes_objects import Pod, StatefulSet
 from replicated_exchange.exchange.roll.platform import (
     CommandFailed,
@@ -171,11 +172,11 @@ class Kubernetes:
     def _is_well(self, pod: Pod) -> bool:
         if _is_ready(pod) or not self._other_of_pair(pod["metadata"]["name"]):
             return _is_ready(pod)
-        return waits_in_order(self._reason(pod))
+        return waits_in_order(self._readiness(pod))
 
     def _spare_obstacle(self, name: str, other: str) -> str:
         pod = self._pod(name)
-        if not (pod and (_is_ready(pod) or holds_name(self._reason(pod)))):
+        if not (pod and (_is_ready(pod) or self._readiness(pod).holds_name)):
             return ""
         if not (spare := self._pod(other)):
             return f"there is no pod {other}"
@@ -183,15 +184,16 @@ class Kubernetes:
             doubted = doubted_in(self._page(spare, "/metrics"))
         except RollStopped as error:
             return f"{other} cannot be asked: {error}"
-        return obstacle_to_takeover(other, self._reason(spare), doubted)
+        return obstacle_to_takeover(other, self._readiness(spare), doubted)
 
-    def _reason(self, pod: Pod) -> str:
+    def _readiness(self, pod: Pod) -> Readiness:
         """As http_client.readiness."""
         try:
             self._page(pod, "/readyz")
         except CommandFailed as error:
-            return error.said.partition("status 503: ")[2] or "no answer"
-        return ""
+            reason = error.said.partition("status 503: ")[2]
+            return readiness_in(reason) if reason else SILENT
+        return SERVES
 
     def _page(self, pod: Pod, path: str) -> str:
         [port] = (one for one in pod["spec"]["containers"][0]["ports"] if one["name"] == "http")

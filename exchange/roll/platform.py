@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterator, Sequence
 from typing import Final, NamedTuple, Protocol
 
 from replicated_exchange.cluster.machine import system
-from replicated_exchange.cluster.spares import IS_READY, RAN_ALONE
+from replicated_exchange.cluster.server.readiness import ProcessState, Readiness
 from replicated_exchange.exchange.terminal.output import counted, joined
 
 _LONGEST_QUOTE: Final = 600
@@ -101,16 +101,16 @@ def roll(platform: Platform, names: Sequence[str]) -> Iterator[Restart]:
         yield Restart(name, new_leader, round(system.monotonic() - begun_s, 1))
 
 
-def waits_in_order(reason: str) -> bool:
+def waits_in_order(answer: Readiness) -> bool:
     """Whether a process with this answer of /readyz waits as a spare, and lets a roll continue. The
     other process may need its own restart to learn that it has a spare."""
-    return reason.startswith(IS_READY) or reason.endswith(RAN_ALONE)
+    return answer.state in (ProcessState.SPARE_READY, ProcessState.SPARE_OF_SINGLE)
 
 
-def obstacle_to_takeover(name: str, reason: str, doubted: int) -> str:
+def obstacle_to_takeover(name: str, answer: Readiness, doubted: int) -> str:
     """Why the serving process of a pair must not stop yet, by the facts of the other one."""
-    if not waits_in_order(reason):
-        return f"{name} is not ready to take over ({reason or 'it serves too'})"
+    if not waits_in_order(answer):
+        return f"{name} is not ready to take over ({answer.reason or 'it serves too'})"
     return f"{name} cannot prove the numbers of {counted(doubted, 'session')}" if doubted else ""
 
 

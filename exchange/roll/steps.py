@@ -24,7 +24,6 @@ from replicated_exchange.exchange.config.process_table import (
 from replicated_exchange.exchange.config.settings import (
     has_https,
 )
-from replicated_exchange.exchange.config.sites import waiting_text
 from replicated_exchange.exchange.connections import pairs
 from replicated_exchange.exchange.connections.http_client import (
     leader_of,
@@ -136,10 +135,10 @@ class Steps:
         processes = self.config.local_processes() if self._is_local else self.config.processes()
         paired = filter(self.config.spare_of, processes if names or has_all else ())
         reasons = system.run(pairs.reasons_of(self.config, paired))
-        serving = [name for name, why in reasons.items() if pairs.holds_name(why)]
+        serving = [name for name, why in reasons.items() if why.holds_name]
         if relays := [each for each in processes if each.kind is RELAY and (names or has_all)]:
             reasons = system.run(pairs.reasons_of(self.config, relays))
-            serving += [name for name, why in reasons.items() if not why]
+            serving += [name for name, why in reasons.items() if why.serves]
         if has_all and not names:
             absent = system.run(pairs.absent_among(processes))
             processes = [each for each in processes if each.name not in absent]
@@ -199,15 +198,16 @@ class Steps:
     def _relay_obstacle(self, process: Process) -> str:
         """Without a relay, orders that need cash from another partition are rejected."""
         reasons = system.run(pairs.reasons_of(self.config, self.config.processes(RELAY)))
-        if reasons.pop(process.name) or not all(reasons.values()):
+        own = reasons.pop(process.name)
+        if not own.serves or any(other.serves for other in reasons.values()):
             return ""
-        return ", and ".join(f"{name} is not ready ({why})" for name, why in reasons.items())
+        return ", and ".join(f"{name} is not ready ({why.reason})" for name, why in reasons.items())
 
     def _spare_obstacle(self, process: Process) -> str:
         """Why the other process of the pair cannot replace this one; "" if it can or need not."""
         pair = pairs.pair_of(self.config, process)
         reasons = system.run(pairs.reasons_of(self.config, pair))
-        if not pairs.holds_name(reasons[process.name]):
+        if not reasons[process.name].holds_name:
             return ""
         [other] = (each for each in pair if each != process)
         doubted = system.run(pairs.doubted_sessions(other))
@@ -231,9 +231,9 @@ class Steps:
             if process.kind is NODE:
                 return obstacle_of(process.number, statuses)
             why = system.run(readiness(process.http, has_https=has_https(self.config, process)))
-            if waits_in_order(why) or "recovery confirm-restore" in why:  # that needs an operator
+            if waits_in_order(why) or why.needs_confirmation:  # a roll cannot confirm a loss
                 return ""
-            return "" if why == waiting_text(self.config.sites) and self._site_waits() else why
+            return "" if why.site == self.config.sites.here and self._site_waits() else why.reason
 
         self._wait(obstacle, f"{name} has not become ready")
 

@@ -13,7 +13,7 @@ from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.config.process_table import NODE, Process
 from replicated_exchange.exchange.config.settings import has_https
 from replicated_exchange.exchange.connections.http_client import metrics_of
-from replicated_exchange.exchange.terminal.output import counted
+from replicated_exchange.exchange.terminal.output import WarningLine, counted
 
 _TIMEOUT_S: Final = 1.0
 _WARNING_S: Final = 24 * 3600
@@ -45,9 +45,11 @@ async def internal_errors(config: Config) -> list[InternalErrors]:
 def bug_warnings(rows: list[InternalErrors]) -> list[str]:
     """A line for each process that has had one within a day."""
     return [
-        f"WARNING: {row['process']} has had {counted(row['count'], 'internal error')}, the latest "
-        f"at {datetime.fromtimestamp(row['last_s'], UTC):%Y-%m-%d %H:%M:%S} UTC. Its log says what "
-        f"was affected: see {bugs.RUNBOOK}"
+        WarningLine(
+            f"{row['process']} has had {counted(row['count'], 'internal error')}, the latest "
+            f"at {datetime.fromtimestamp(row['last_s'], UTC):%Y-%m-%d %H:%M:%S} UTC. Its log "
+            f"says what was affected: see {bugs.RUNBOOK}"
+        )
         for row in rows
         if system.time() - row["last_s"] < _WARNING_S
     ]

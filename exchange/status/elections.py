@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Final, NamedTuple
 
-from replicated_exchange.cluster.errors import Unreachable, no_node_answers
+from replicated_exchange.cluster.errors import UnknownQuery, Unreachable, no_node_answers
 from replicated_exchange.cluster.monitoring.elections import (
     ELECTIONS_QUERY,
     Entry,
@@ -77,7 +77,7 @@ def _problem(node_id: int, answer: object) -> str:
         return f"node {node_id} does not answer"
     if not isinstance(answer, Exception):
         return f"node {node_id} has a record of a newer format: use the program of that node"
-    if str(answer).startswith("unknown node query"):  # a refusal of a query has no code
+    if isinstance(answer, UnknownQuery):
         return f"node {node_id} runs a release without this record: upgrade it"
     return f"node {node_id} refuses: {answer}"
 

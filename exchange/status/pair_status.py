@@ -7,12 +7,11 @@ import asyncio
 from collections.abc import Collection, Iterator, Sequence
 from typing import Final, NamedTuple
 
-from replicated_exchange.cluster.spares import IS_READY, WAITS
+from replicated_exchange.cluster.server.readiness import Readiness
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.config.process_table import Process
 from replicated_exchange.exchange.connections.pairs import (
     doubted_sessions,
-    holds_name,
     pair_of,
     reasons_of,
 )
@@ -42,8 +41,8 @@ async def pair_statuses(config: Config, names_with_spare: Collection[str]) -> li
         if len(pair := pair_of(config, first)) == 1:
             return PairStatus(first.name)
         reasons = await reasons_of(config, pair)
-        serves = next((name for name, why in reasons.items() if holds_name(why)), None)
-        ready = next((each for each in pair if reasons[each.name].startswith(IS_READY)), None)
+        serves = next((name for name, why in reasons.items() if why.holds_name), None)
+        ready = next((each for each in pair if reasons[each.name].can_take_over), None)
         is_protected = first.client_id in names_with_spare or bool(serves and ready)
         states = [_state(name, why) for name, why in reasons.items() if name != serves]
         problem = None
@@ -64,14 +63,14 @@ async def pair_statuses(config: Config, names_with_spare: Collection[str]) -> li
     return await asyncio.gather(*map(ask, firsts))
 
 
-def _state(name: str, reason: str) -> str:
-    if reason.startswith(IS_READY):
+def _state(name: str, answer: Readiness) -> str:
+    if answer.can_take_over:
         return f"{name} is about to take over"
-    if reason.startswith(WAITS):
-        return f"{name} {reason.removeprefix(WAITS)}"
-    if reason == "no answer":
+    if answer.is_spare:
+        return f"{name} {answer.predicate}"
+    if answer.is_silent:
         return f"{name} does not answer"
-    return f"{name} {f'reports: {reason}' if reason else 'serves too'}"
+    return f"{name} serves too" if answer.serves else f"{name} reports: {answer.reason}"
 
 
 def pair_lines(pairs: Sequence[PairStatus]) -> Iterator[str]:

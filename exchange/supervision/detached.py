@@ -10,7 +10,7 @@ from typing import Final
 
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.machine.build import run_module
-from replicated_exchange.cluster.spares import WAITS
+from replicated_exchange.cluster.server.readiness import SERVES, Readiness
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.config.settings import has_https
 from replicated_exchange.exchange.connections.http_client import readiness
@@ -94,7 +94,8 @@ def _until_ready(
         if ready and system.monotonic() - told_s > _PROGRESS_S:
             told_s = system.monotonic()
             for name in ready["not_ready"]:
-                say(f"waiting for {name}: {_reason_of(config, name) or 'it is almost ready'}")
+                reason = _readiness_of(config, name).reason
+                say(f"waiting for {name}: {reason or 'it is almost ready'}")
         system.sleep(_POLL_S)
     raise StartFailed(f"`exchange up` {ending(code)}", code)
 
@@ -116,17 +117,17 @@ def _only_confirmation_lacks(config: Config, ready: Event) -> bool:
     and the simulated traders may wait for it without saying so."""
 
     def waits(name: str) -> bool:
-        reason = _reason_of(config, name)
-        is_spare = name.endswith(SPARE_RECORDS) and reason.startswith(WAITS)
+        answer = _readiness_of(config, name)
+        is_spare = name.endswith(SPARE_RECORDS) and answer.is_spare
         is_held = "unconfirmed" in ready and (is_spare or name == TRADERS)
-        return is_held or "recovery confirm-restore" in reason
+        return is_held or answer.needs_confirmation
 
     return all(map(waits, ready["not_ready"]))
 
 
-def _reason_of(config: Config, full_name: str) -> str:
+def _readiness_of(config: Config, full_name: str) -> Readiness:
     for partition in config.all_partitions():
         for each in partition.processes():
             if partition.full_name(each.name) == full_name:
                 return system.run(readiness(each.http, has_https=has_https(partition, each)))
-    return ""
+    return SERVES

@@ -35,6 +35,17 @@ Cells: TypeAlias = Mapping[str, object]
 """A row of a table, by column. It is only printed, so a cell may have any value."""
 
 
+class WarningLine(str):
+    """A line of output that warns. A caller finds the warnings among its lines by this class."""
+
+    sentence: str
+
+    def __new__(cls, sentence: str) -> WarningLine:
+        line = super().__new__(cls, f"WARNING: {sentence}")
+        line.sentence = sentence
+        return line
+
+
 class Table(NamedTuple):
     """Rows with their cells by column. Without `columns`, all those of the first row are shown.
     `rows` may be lazy: with --json they are not read."""

@@ -37,6 +37,8 @@ class ProcessRow(TypedDict):
     problem: str | None
     waits: NotRequired[bool]
     """It is a spare that is ready to take over."""
+    silent: NotRequired[bool]
+    """It does not answer."""
 
 
 class Durations(TypedDict):

@@ -19,7 +19,6 @@ from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.machine.timings import percentile_us
 from replicated_exchange.cluster.node_status import NodeStatus
 from replicated_exchange.cluster.reader import EventReader
-from replicated_exchange.cluster.spares import IS_READY
 from replicated_exchange.cluster.tools import admin
 from replicated_exchange.cluster.tools.topology import problems, topology
 from replicated_exchange.exchange.config.file import Config
@@ -178,12 +177,14 @@ class Monitor:
 
     async def _process(self, process: Process) -> ProcessRow | None:
         is_secure = has_https(self._config, process)
-        problem = await readiness(process.http, _TIMEOUT_S, has_https=is_secure)
-        if problem and await absent_among([process]):
+        answer = await readiness(process.http, _TIMEOUT_S, has_https=is_secure)
+        if not answer.serves and await absent_among([process]):
             return None
-        if problem.startswith(IS_READY):
+        if answer.can_take_over:
             return {"name": process.name, "ready": True, "problem": None, "waits": True}
-        return {"name": process.name, "ready": not problem, "problem": problem or None}
+        if answer.is_silent:
+            return {"name": process.name, "ready": False, "problem": answer.reason, "silent": True}
+        return {"name": process.name, "ready": answer.serves, "problem": answer.reason or None}
 
     # --- latency ---
 

@@ -111,7 +111,7 @@ def headline(cluster: ClusterFacts, zone: tzinfo, width: int, is_paused: bool = 
 
 def problems(cluster: ClusterFacts) -> list[Text]:
     """A line for each process that is not ready, and for each warning of the nodes."""
-    silent = [each["name"] for each in cluster["processes"] if each["problem"] == "no answer"]
+    silent = [each["name"] for each in cluster["processes"] if each.get("silent")]
     lines = [f"no answer from {', '.join(silent)}"] if silent else []
     lines += [
         f"{each['name']}: {each['problem']}"

@@ -8,7 +8,7 @@ from dataclasses import replace
 from itertools import islice
 from typing import Final, NamedTuple, TypeAlias
 
-from replicated_exchange.cluster.errors import NO_NODE_ANSWERS, NOT_LISTENING, Unreachable
+from replicated_exchange.cluster.errors import NO_NODE_ANSWERS, Unreachable, are_all_down
 from replicated_exchange.cluster.replication.traces import (
     NODE_PAGE,
     SAMPLES_KEPT,
@@ -88,12 +88,11 @@ class Collector:
             if gateway.process.client_id in answering or gateway.name in absent:
                 self.problems.pop(gateway.name, None)
         await asyncio.tasks.sleep(_SETTLE_S)
-        await asyncio.gather(*map(self._read_node, self._nodes))
-        if all(node.name in self.problems for node in self._nodes):
-            problems = [self.problems[node.name] for node in self._nodes]
-            if all(each.endswith(NOT_LISTENING) for each in problems):
-                raise Unreachable(NO_NODE_ANSWERS)
-            raise Unreachable("; ".join(problems))
+        errors = await asyncio.gather(*map(self._read_node, self._nodes))
+        if are_all_down(errors):
+            raise Unreachable(NO_NODE_ANSWERS)
+        if all(errors):
+            raise Unreachable("; ".join(self.problems[node.name] for node in self._nodes))
         found: dict[int, list[_Samples]] = {number: [] for number in self._market_data}
         partition_of = {node.name: node.partition for node in self._nodes}
         for gateway, samples in zip(self._gateways, of_gateways, strict=True):
@@ -124,9 +123,10 @@ class Collector:
             self.problems[gateway.name] = f"{gateway.name} returns no trace samples at {http}"
             return []
 
-    async def _read_node(self, node: _Named) -> None:
+    async def _read_node(self, node: _Named) -> Exception | None:
         """Continue with the last known sample. If the node has another one under that serial
-        number, or none, it has restarted or has dropped it."""
+        number, or none, it has restarted or has dropped it. Returns the error if it fails."""
+        failure = None
         kept = self._of_nodes[node.name]
         last = next(reversed(kept.values()), None)
         try:
@@ -142,8 +142,10 @@ class Collector:
                 page = await self._page(node.process, page[-1].serial)
         except (Unreachable, ValueError) as error:
             self.problems[node.name] = f"{node.name} returns no trace samples: {error}"
+            failure = error
         for name in list(islice(kept, max(len(kept) - _KEPT, 0))):
             del kept[name]
+        return failure
 
     async def _page(self, node: Process, after: int) -> list[NodeSample]:
         rows = await admin.query(

@@ -59,7 +59,7 @@ from replicated_exchange.oms.operators.market import state_change
 from replicated_exchange.oms.operators.outcomes import TaskWatch, answer_to, result_of
 from replicated_exchange.oms.price import PAYMENT_DECIMALS, money_text, parse_amount
 from replicated_exchange.oms.queries import catalog
-from replicated_exchange.oms.trading.payments import LONGEST_NOTE, NOTHING_NEW
+from replicated_exchange.oms.trading.payments import LONGEST_NOTE
 
 _NOTES_SHOWN: Final = 5
 
@@ -414,7 +414,7 @@ class Actions:
         events = given.events
         check(events)
         result = result_of(events)
-        if result.problem.endswith(NOTHING_NEW):
+        if result.is_repetition:
             return Outcome(result.problem)
         if result.problem:
             raise ApiError(Code.COMMAND_REFUSED, result.problem)

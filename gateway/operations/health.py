@@ -11,7 +11,6 @@ from enum import StrEnum
 from typing import TYPE_CHECKING, Final, NamedTuple, TypeVar
 
 from replicated_exchange.cluster.node_status import NodeStatus
-from replicated_exchange.cluster.server import bugs
 from replicated_exchange.gateway.operations.overview_parts import (
     InstrumentCounts,
     NodeRow,
@@ -214,7 +213,7 @@ def _of_processes(overview: OverviewAnswer) -> Iterator[Reason]:
             text = f"Process {each['name']} ({each['task']}): {each['problem']}."
             yield Reason(Level.DEGRADED, title, text, is_urgent=not each["answers"])
     for part in overview.get("postTrade", ()):
-        if (part["problem"] or "").startswith(bugs.MARK):
+        if part["hasBug"]:
             text = f"The post-trade process has an {part['problem']}."
             yield Reason(Level.DEGRADED, f"The part {part['name']} waits", text)
     if feed is not None and feed["missing"]:

@@ -19,10 +19,11 @@ import msgspec
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.node_status import NodeStatus
 from replicated_exchange.cluster.replication.replica import Action
+from replicated_exchange.cluster.server import bugs
 from replicated_exchange.cluster.server.http_library import aiohttp, tcp_connector
 from replicated_exchange.cluster.server.probe import is_listening
+from replicated_exchange.cluster.server.readiness import SILENT, readiness_in
 from replicated_exchange.cluster.settings import Address
-from replicated_exchange.cluster.spares import IS_READY, WAITS
 from replicated_exchange.cluster.tools.consumer_lags import events_after, position_of
 from replicated_exchange.cluster.tools.topology import LAG_S_MAX, Site, Topology, topology
 from replicated_exchange.cluster.tools.topology import problems as member_problems
@@ -494,19 +495,17 @@ def reason_in(body: bytes) -> str:
 
 def _process(process: Watched, problem: str | None) -> ProcessRow:
     """`problem` is None for a process that does not answer."""
-    waits = (problem or "").startswith(IS_READY)
-    if problem:
-        problem = "" if waits else problem.removeprefix(WAITS)
+    answer = SILENT if problem is None else readiness_in(problem)
     return {
         "name": process.name,
         "title": process.title,
         "task": process.task,
         "takesOrders": process.takes_orders,
-        "answers": problem is not None,
-        "problem": "no answer" if problem is None else problem or None,
+        "answers": not answer.is_silent,
+        "problem": None if answer.is_well else answer.predicate,
         "canHaveSpare": process.can_have_spare,
         "partner": process.partner,
-        "waits": waits,
+        "waits": answer.can_take_over,
     }
 
 
@@ -519,6 +518,13 @@ def _events_behind(name: str, part: Any, leader: NodeStatus | None) -> int | Non
     return behind
 
 
+def _has_bug(part: Mapping[str, object]) -> bool:
+    """A post-trade process of release 1652e47a or earlier sends only the sentence."""
+    if "has_bug" in part:
+        return bool(part["has_bug"])
+    return str(part["problem"]).startswith(bugs.MARK)
+
+
 def _post_trade_parts(status: Any, leader: NodeStatus | None) -> list[PostTradeRow]:
     return [
         {
@@ -526,6 +532,7 @@ def _post_trade_parts(status: Any, leader: NodeStatus | None) -> list[PostTradeR
             "eventSeq": part.get("event_seq"),
             "behind": _events_behind(name, part, leader),
             "problem": part["problem"] or part.get("alert"),
+            "hasBug": _has_bug(part),
         }
         for name, part in status["parts"].items()
     ]

@@ -106,6 +106,7 @@ class PostTradeRow(Placed):
     eventSeq: int | None
     behind: int | None
     problem: str | None
+    hasBug: bool
 
 
 class Counts(TypedDict):

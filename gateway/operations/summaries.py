@@ -12,7 +12,7 @@ from typing import Final
 
 from replicated_exchange.oms import wire
 from replicated_exchange.oms.commands import Command, CommandKind, FullAddReferenceData
-from replicated_exchange.oms.operators.declaration import EFFECT, WARNING
+from replicated_exchange.oms.operators.declaration import details_in
 from replicated_exchange.oms.operators.market import STATE_VERBS
 from replicated_exchange.oms.operators.records import AND_MORE
 from replicated_exchange.oms.operators.reference_data import addition_lines
@@ -52,7 +52,7 @@ _OBJECTS_MAX: Final = 6
 def summary(text: str, details: Sequence[str], command: Command = ()) -> str:
     """The command under its present name, and the objects that its text does not name. `command` is
     the recorded one, in which a long table is only a length."""
-    objects = [line for line in details if not line.startswith((EFFECT, WARNING))]
+    objects = details_in(details).changes
     if text.startswith(("approvals approve", "approvals reject")) and details:
         return f"{in_group(text)}: {summary(details[0], details[1:])}"
     if _ADDS.fullmatch(text) and (added := objects or _additions(command)):

@@ -16,6 +16,7 @@ from replicated_exchange import native
 from replicated_exchange.gateway.ouch.order_terms import SIDES
 from replicated_exchange.gateway.ouch.saved_state import MARSHAL_VERSION
 from replicated_exchange.gateway.ouch.stream import MessageStream
+from replicated_exchange.gateway.ouch.translate import is_about_display_field
 from replicated_exchange.matching.types import WAITING, SelfTradeAction, TimeInForce
 from replicated_exchange.native.events import NumberedEvents
 from replicated_exchange.oms import wire
@@ -518,7 +519,7 @@ def _firm_of(memo: bytes) -> str:
 def _reject_code(reason: int, found: int | str) -> int:
     """Return the OUCH reject code. Two codes have no RejectReason of their own: an unsupported
     Display (other display errors concern Max Floor), and a late order for the open."""
-    if reason == RejectReason.INVALID_DISPLAY and str(found).startswith("display "):
+    if reason == RejectReason.INVALID_DISPLAY and is_about_display_field(found):
         return int(ouch50_codes.RejectReason.INVALID_DISPLAY)
     if reason == RejectReason.NOT_IN_THIS_STATE and found == _AT_THE_OPEN:
         return int(ouch50_codes.RejectReason.INVALID_CROSS_ORDER)

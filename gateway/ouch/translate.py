@@ -278,6 +278,12 @@ def _is_plain(m: Order) -> bool:
     return m.appendage is NO_APPENDAGE and m.display == _VISIBLE and m.intermarket_sweep == "N"
 
 
+def is_about_display_field(found: int | str) -> bool:
+    """Whether a rejection with INVALID_DISPLAY came from `_refusal_of_order`, and not from a check
+    of Max Floor. The log stores nothing but `found` that distinguishes the two."""
+    return str(found).startswith("display ")
+
+
 def _refusal_of_order(m: Order, firm: str) -> Refusal:
     """Return the refusal for an unsupported value in the fields that Enter and Replace share."""
     if m.display not in _DISPLAYS:

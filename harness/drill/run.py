@@ -88,7 +88,7 @@ async def examine(config: Config, symbol: str, wishes: Wishes) -> Setup:
         )
     home = config.of_partition(0)
     reasons = await pairs.reasons_of(home, home.processes(POST_TRADE))
-    if reasons and set(reasons.values()) == {"no answer"}:
+    if reasons and all(each.is_silent for each in reasons.values()):
         raise Obstacle(
             "the post-trade process does not answer, so the drill could not compare its store: "
             "start it first"
@@ -234,7 +234,7 @@ class ClusterDrill:
             config, config.process(FIX, config.by_name("fix_sessions")[name].gateway)
         )
         reasons = await pairs.reasons_of(config, pair)
-        serving = min(reasons, key=reasons.__getitem__)
+        serving = min(reasons, key=lambda name: reasons[name].reason)
         return f"{FOLDER_PREFIX}{config.partition}/{serving}" if config.partitions else serving
 
     async def _wait_for_logons(self, sessions: set[str]) -> None:

@@ -263,7 +263,7 @@ class RejectReason(IntEnum):
     POST_ONLY_WOULD_TRADE = 31  # found: price
     """A post-only order would trade at once, possibly with a hidden order.
     Remedy: Choose a price that does not reach the other side."""
-    INVALID_STOP_PRICE = 40  # found: stop price, or "trail_amount 5"; limit: tick size
+    INVALID_STOP_PRICE = 40  # found: see stop_faults.py; limit: tick size
     """The stop price or the trail is missing, out of range or not a multiple of the tick size, or
     the order type allows none. Neither can change after the order has been triggered.
     Remedy: Correct the value that the text names."""

@@ -27,6 +27,7 @@ from replicated_exchange.oms.events import (
     Event,
     RejectReason,
 )
+from replicated_exchange.oms.events.stop_faults import StopFault
 from replicated_exchange.oms.handlers.orders import enter_late_order, enter_order, refuse_order
 from replicated_exchange.oms.handlers.replaces import refusal_of_replace, replace_open_order
 from replicated_exchange.oms.state.exchange_state import ExchangeState
@@ -75,12 +76,13 @@ def _change(state: ExchangeState, order: Order, asked: ChangeOrder) -> list[Even
     terms = _terms_after(state, order, asked)
     moves_stop = terms is not None and terms[:2] != terms_of(order)[:2]
     if moves_stop and isinstance(order, SpecialOrder) and order.is_triggered:
-        return RejectReason.INVALID_STOP_PRICE, "triggered", ""
+        return RejectReason.INVALID_STOP_PRICE, StopFault.TRIGGERED.value, ""
     if terms is not None and bool(terms.trail_amount) != bool(terms_of(order).trail_amount):
-        reason = f"trail_amount {terms.trail_amount}"  # it would make another type of order
+        # It would make another type of order.
+        reason = f"{StopFault.TRAIL_AMOUNT} {terms.trail_amount}"
         return RejectReason.INVALID_STOP_PRICE, reason, ""
     if terms is not None and (terms.instructions ^ terms_of(order).instructions) & _BY_PERCENT:
-        return RejectReason.INVALID_STOP_PRICE, f"other_unit {terms.trail_amount}", ""
+        return RejectReason.INVALID_STOP_PRICE, f"{StopFault.OTHER_UNIT} {terms.trail_amount}", ""
     session = state.sessions[order.owner]
     mandate = session.mandate_for(order.account)
     if not session.takes_orders or mandate.statuses:
@@ -131,7 +133,7 @@ def _refusal_of_trail(
         stop = order.best_trade + (distance if order.side == BUY else -distance)
     is_reached = last > 0 and (last >= stop if order.side == BUY else last <= stop)
     if is_reached and "stop_price" not in said_in(asked.terms):
-        return RejectReason.INVALID_STOP_PRICE, f"reached {stop}", last
+        return RejectReason.INVALID_STOP_PRICE, f"{StopFault.REACHED} {stop}", last
     return None
 
 

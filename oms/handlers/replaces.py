@@ -16,6 +16,7 @@ from replicated_exchange.oms.events import (
     Event,
     RejectReason,
 )
+from replicated_exchange.oms.events.stop_faults import StopFault
 from replicated_exchange.oms.handlers.orders import (
     change_refused,
     find_order_to_change,
@@ -155,7 +156,7 @@ def refusal_after_trigger(order: Order, terms: Terms | None) -> Refusal | None:
     is_repeated = terms.stop_price in (order.terms.stop_price, order.stop_price)
     if is_repeated and terms.trail_amount == order.trail_amount:
         return None
-    return RejectReason.INVALID_STOP_PRICE, "triggered", ""
+    return RejectReason.INVALID_STOP_PRICE, StopFault.TRIGGERED.value, ""
 
 
 def refusal_of_replace(

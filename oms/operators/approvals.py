@@ -163,6 +163,12 @@ def approve_change(table: Declared, state: ExchangeState, command: ApproveChange
     return [*events, _ended(number, proposal, ending)]
 
 
+def names_change(problem: str, number: int) -> bool:
+    """Whether a refusal names its change already, as that of a failed approval does. CommandRefused
+    is a stored format that has only the sentence."""
+    return f"change {number}" in problem
+
+
 def _ended(number: int, proposal: Proposal, ending: ChangeEnding) -> Event:
     return wire.whole(
         ChangeEnded(

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from enum import Flag, auto
-from typing import Final, Generic, TypeAlias, TypeVar
+from typing import Final, Generic, NamedTuple, TypeAlias, TypeVar
 
 from replicated_exchange.oms.audience import Audience
 from replicated_exchange.oms.commands import Command, CommandKind
@@ -33,6 +33,28 @@ WARNING: Final = "warning: "
 
 UNPRINTABLE: Final = (ArithmeticError, LookupError, TypeError, ValueError)
 """Errors of `text` and `rows` for values that no verb sends. They must not stop the nodes."""
+
+
+class Details(NamedTuple):
+    """The lines of a proposal by their kind, without the words that mark the kind."""
+
+    changes: list[str]
+    effects: list[str]
+    warnings: list[str]
+
+
+def details_in(lines: Iterable[str]) -> Details:
+    """Sort the lines of a proposal. The events and the state store them as plain lines, so only
+    their first word can give the kind."""
+    found = Details([], [], [])
+    for line in lines:
+        if line.startswith(EFFECT):
+            found.effects.append(line.removeprefix(EFFECT))
+        elif line.startswith(WARNING):
+            found.warnings.append(line.removeprefix(WARNING))
+        else:
+            found.changes.append(line)
+    return found
 
 
 class Sender(Flag):

@@ -33,6 +33,7 @@ from replicated_exchange.oms.events.table import decode
 from replicated_exchange.oms.events.tasks import TaskStage
 from replicated_exchange.oms.linked_orders import Link
 from replicated_exchange.oms.trading.limit_change_effects import breach_in, move_lines
+from replicated_exchange.oms.trading.payments import NOTHING_NEW
 
 _BUSTS_NAMED: Final = 10
 _TASK_PROGRESSED: Final = int(EventKind.TASK_PROGRESSED)
@@ -73,6 +74,12 @@ class Result(NamedTuple):
     @property
     def has_effect(self) -> bool:
         return self.outcome in (Outcome.CARRIED_OUT, Outcome.IN_PART)
+
+    @property
+    def is_repetition(self) -> bool:
+        """Whether a payment was refused only because it is booked already. CommandRefused is a
+        stored format without a code, so the end of its sentence stands for one."""
+        return self.problem.endswith(NOTHING_NEW)
 
 
 def answer_to(command: Command, operator: str, reason: str, events: list[Event]) -> list[Event]:

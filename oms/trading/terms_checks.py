@@ -22,6 +22,7 @@ from replicated_exchange.matching.types import (
     TimeInForce,
 )
 from replicated_exchange.oms.events import RejectReason, TradingState
+from replicated_exchange.oms.events.stop_faults import StopFault
 from replicated_exchange.oms.price import HIGHEST_PRICE
 from replicated_exchange.oms.state.fair_access import WaitKind
 from replicated_exchange.oms.state.order_state import (
@@ -179,17 +180,19 @@ def _refusal_of_stop(order: SpecialOrder, listing: Listing, rules: Rules) -> Ref
     stop_price, trail_amount = order.terms.stop_price, order.terms.trail_amount
     by_percent = order.trails_by_percent and rules.trails_by_percent
     if by_percent and not 0 < trail_amount < WHOLE_TRAIL:
-        return RejectReason.INVALID_STOP_PRICE, f"trail_percent {trail_amount}", ""
+        return RejectReason.INVALID_STOP_PRICE, f"{StopFault.TRAIL_PERCENT} {trail_amount}", ""
     if by_percent and stop_price:
-        return RejectReason.INVALID_STOP_PRICE, f"beside_percent {stop_price}", ""
-    for what, value in (("", stop_price), ("trail_amount ", 0 if by_percent else trail_amount)):
-        if not 0 <= value <= HIGHEST_PRICE or value % listing.tick_size:
-            return RejectReason.INVALID_STOP_PRICE, f"{what}{value}", listing.tick_size
+        return RejectReason.INVALID_STOP_PRICE, f"{StopFault.BESIDE_PERCENT} {stop_price}", ""
+    tick = listing.tick_size
+    if not 0 <= stop_price <= HIGHEST_PRICE or stop_price % tick:
+        return RejectReason.INVALID_STOP_PRICE, str(stop_price), tick
+    if not by_percent and (not 0 <= trail_amount <= HIGHEST_PRICE or trail_amount % tick):
+        return RejectReason.INVALID_STOP_PRICE, f"{StopFault.TRAIL_AMOUNT} {trail_amount}", tick
     is_stop = order.order_type in STOPS
     if (stop_price > 0 or trail_amount > 0) != is_stop:
         return RejectReason.INVALID_STOP_PRICE, str(stop_price), ""
     if trail_amount and order.order_type != OrderType.STOP:
-        return RejectReason.INVALID_STOP_PRICE, f"trail_amount {trail_amount}", ""
+        return RejectReason.INVALID_STOP_PRICE, f"{StopFault.TRAIL_AMOUNT} {trail_amount}", ""
     return None
 
 
@@ -205,7 +208,7 @@ def _refusal_of_first_stop(order: SpecialOrder, listing: Listing, rules: Rules) 
 
 def trail_too_wide(best_price: int) -> Refusal:
     """The refusal of a trail that leaves no stop price above 0 when it counts from this price."""
-    return RejectReason.INVALID_STOP_PRICE, "too_wide", best_price
+    return RejectReason.INVALID_STOP_PRICE, StopFault.TOO_WIDE.value, best_price
 
 
 def _refusal_of_instructions(order: SpecialOrder, rules: Rules) -> Refusal | None:

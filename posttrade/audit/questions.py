@@ -20,7 +20,7 @@ from functools import partial
 from ssl import SSLContext
 from typing import Any, Final, NamedTuple
 
-from replicated_exchange.cluster.errors import Unreachable
+from replicated_exchange.cluster.errors import UnknownQuery, Unreachable
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.network.directory import note_members, voters_among
 from replicated_exchange.cluster.settings import Address
@@ -41,7 +41,7 @@ class State(StrEnum):
 
 
 class Answer(NamedTuple):
-    """`value` is a sentence unless the state is DONE."""
+    """`value` is a sentence or an error unless the state is DONE."""
 
     state: str
     value: Any
@@ -91,10 +91,10 @@ class NodeClient:
         try:
             return Answer(*await ask(address, "node", request, node_id=node, tls=self._tls))
         except Unreachable as error:
-            return Answer(State.AWAY, str(error))
+            return Answer(State.AWAY, error)
+        except UnknownQuery:
+            return Answer(State.LACKS, "it does not sign checkpoints: see audit.checkpoint_s")
         except ValueError as error:
-            if str(error).startswith("unknown node query"):
-                return Answer(State.LACKS, "it does not sign checkpoints: see audit.checkpoint_s")
             return Answer(State.FAILED, str(error))
 
 

@@ -114,7 +114,7 @@ class Witnesses:
 
     def _refusal(self, answers: Mapping[int, Answer]) -> Unavailable:
         if all(answer.state == State.AWAY for answer in answers.values()):
-            return Away(no_node_answers(why for _, why in answers.values()))
+            return Away(no_node_answers([why for _, why in answers.values()]))
         kind = NotKept if _lacking(answers) >= self.majority else Unavailable
         return kind("; ".join(reasons(answers)))
 

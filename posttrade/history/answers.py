@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
-from typing import NotRequired, TypedDict
+from typing import Final, NotRequired, TypedDict
+
+BEING_WRITTEN: Final = "being_written"
+"""The `code` of the refusal for a file that is not complete yet."""
 
 
 class ListedFile(TypedDict):

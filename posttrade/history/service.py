@@ -28,7 +28,13 @@ from replicated_exchange.oms.settlement_dates import date_text
 from replicated_exchange.posttrade.consumer import Unavailable
 from replicated_exchange.posttrade.gateway_port import Refusal
 from replicated_exchange.posttrade.history import export
-from replicated_exchange.posttrade.history.answers import DayFacts, DayList, FileFacts, ListedFile
+from replicated_exchange.posttrade.history.answers import (
+    BEING_WRITTEN,
+    DayFacts,
+    DayList,
+    FileFacts,
+    ListedFile,
+)
 from replicated_exchange.posttrade.history.database import LAST_NS, Database, reading
 from replicated_exchange.posttrade.history.files import (
     FILE_TYPES,
@@ -289,18 +295,19 @@ class HistoryService:
             file = older[0]
         if file is None:
             wanted = entry.day.revision if is_fresh else 0
+            being_written = Refusal(503, f"{name} is being written: ask again", BEING_WRITTEN)
             if name not in self._jobs:
                 self._jobs[name] = asyncio.create_task(self._make(entry, file_type))
                 self._jobs[name].add_done_callback(report_failure)
             if not (await asyncio.wait([self._jobs[name]], timeout=PATIENCE_S))[0]:
-                raise Refusal(503, f"{name} is being written: ask again")
+                raise being_written
             entry, _ = await self._find(name)
             made = (
                 each for each in entry.files.get(name, ()) if each.revision <= entry.day.revision
             )
             file = entry.current(name) or (None if entry.is_complete else next(made, None))
             if file and file.revision < wanted <= entry.day.revision and not self.problem:
-                raise Refusal(503, f"{name} is being written: ask again")  # an earlier job made it
+                raise being_written  # an earlier job made it
         if file is None:
             raise Refusal(503, f"{name} cannot be written at present: try again later")
         facts = FileFacts(

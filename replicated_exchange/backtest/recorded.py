@@ -14,7 +14,7 @@ from replicated_exchange.matching.types import BUY, SELL, TimeInForce
 from replicated_exchange.oms.events import RejectReason, TradingState
 from replicated_exchange.oms.terms import Instruction, Terms
 from replicated_exchange.play.facts import FlowFacts, RowCounts
-from replicated_exchange.play.fidelity import execution_facts, file_facts
+from replicated_exchange.play.fidelity import Rejection, execution_facts, file_facts
 from replicated_exchange.play.files import FlowFile
 from replicated_exchange.play.requests import Action, Request, Skipped, Translator
 from replicated_exchange.play.rows import Repair, Row
@@ -136,8 +136,11 @@ class RecordedFlow(Agent):
             "rejected": self._rejections.total(),
             **execution_facts(self._translator, *trades),
         }
-        reasons = [RejectReason(code).name for code, _ in self._rejections.most_common(1)]
-        reason = "".join(reasons).lower().replace("_", " ")
+        reason = Rejection()
+        if self._rejections:
+            [(code, _)] = self._rejections.most_common(1)
+            text = RejectReason(code).name.lower().replace("_", " ")
+            reason = Rejection(text, is_of_band=code == RejectReason.PRICE_OUT_OF_BAND)
         return {**counts, **file_facts(self._file, self._translator, counts, reason, self._from_ns)}
 
     def on_start(self) -> None:

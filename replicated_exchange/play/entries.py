@@ -41,6 +41,12 @@ _OUCH_REASONS: Final = {
 _price_text: Final = lru_cache(maxsize=1 << 14)(format_price)
 
 
+def _is_of_band(text: str) -> bool:
+    """The gateway rejects a replace outside the price band with the code for "other", so only
+    Text(58) gives the cause."""
+    return "band" in text
+
+
 class Obstacle(Exception):
     """The play cannot start or continue. The text says what to do."""
 
@@ -201,7 +207,7 @@ class FixEntry(Entry):
         if text == _STALE or message.get(380) == str(NOT_AVAILABLE):
             self._sequencer.defer(name)
         else:
-            self._sequencer.rejected(name, text)
+            self._sequencer.rejected(name, text, is_of_band=_is_of_band(text))
 
 
 class OuchEntry(Entry):
@@ -309,7 +315,8 @@ class OuchEntry(Entry):
             sequencer.executed(name, message.quantity, message.match_number)
         elif isinstance(message, ouch.Rejected):
             text = f"{_OUCH_REASONS.get(message.reason, 'reason')} (0x{message.reason:04X})"
-            sequencer.rejected(self._name(message.user_ref_num), text)
+            is_of_band = message.reason == ouch50_codes.RejectReason.FAT_FINGER
+            sequencer.rejected(self._name(message.user_ref_num), text, is_of_band=is_of_band)
         self._on_report()
 
     def _name(self, user_ref_num: int) -> int:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from math import inf
-from typing import Final
+from typing import Final, NamedTuple
 
 from replicated_exchange.exchange.terminal.output import counted
 from replicated_exchange.play.facts import ExecutionFacts, FileFacts, RowCounts
@@ -23,6 +23,13 @@ _GET_ORDERBOOK: Final = (
 )
 
 
+class Rejection(NamedTuple):
+    """A reason for which the exchange has rejected recorded requests."""
+
+    text: str = ""
+    is_of_band: bool = False
+
+
 def execution_facts(
     translator: Translator, reproduced: int, between_recorded: int, with_others: int
 ) -> ExecutionFacts:
@@ -39,10 +46,9 @@ def execution_facts(
 
 
 def file_facts(
-    file: FlowFile, translator: Translator, facts: RowCounts, rejection: str, from_ns: int
+    file: FlowFile, translator: Translator, facts: RowCounts, rejection: Rejection, from_ns: int
 ) -> FileFacts:
-    """Further keys. `rejection` is the most
-    frequent reason, and users trade from `from_ns` on."""
+    """Further keys. `rejection` is the most frequent one. Users trade from `from_ns` on."""
     found = _rejection_warning(facts["rejected"], rejection), _share_warning(file, facts)
     return {
         "orderbook": str(file.orderbook) if file.orderbook else None,
@@ -70,18 +76,18 @@ def _auction_warning(file: FlowFile, from_ns: int) -> str:
     )
 
 
-def _rejection_warning(count: int, reason: str) -> str:
+def _rejection_warning(count: int, rejection: Rejection) -> str:
     if not count:
         return ""
     remedy = "Remove that cause, or treat the result as an estimate"
-    if "band" in reason:
+    if rejection.is_of_band:
         remedy = (
             "Each trade moves the band, also one of yours: widen it with `exchange instruments "
             "change SYMBOL --price-band-bps`"
         )
     return (
         f"the exchange has rejected {counted(count, 'recorded request')}, so its book has differed "
-        f"from the recorded one. The most frequent reason: {reason}. {remedy}"
+        f"from the recorded one. The most frequent reason: {rejection.text}. {remedy}"
     )
 
 

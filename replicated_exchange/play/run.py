@@ -13,7 +13,7 @@ from replicated_exchange.oms.price import format_price
 from replicated_exchange.play.display import progress
 from replicated_exchange.play.entries import Login, Obstacle
 from replicated_exchange.play.facts import PlayFacts
-from replicated_exchange.play.fidelity import file_facts, file_warnings
+from replicated_exchange.play.fidelity import Rejection, file_facts, file_warnings
 from replicated_exchange.play.files import FlowFile
 from replicated_exchange.play.market import Market
 from replicated_exchange.play.members import Wishes, choose
@@ -94,7 +94,10 @@ async def run(
     if error is not None and not player.has_started:
         raise error
     counts = player.facts()
-    rejection = next((each["reason"] for each in counts["rejections"]), "")
+    rejection = Rejection()
+    if rejections := player.sequencer.rejections.values():
+        most = max(rejections, key=lambda each: each.count)
+        rejection = Rejection(most.reason, most.is_of_band)
     facts: PlayFacts = {
         "file": str(file.path),
         "format": file.format_name,

@@ -58,6 +58,7 @@ class Rejections:
 
     reason: str
     first_row: int
+    is_of_band: bool
     count: int = 0
 
 
@@ -247,8 +248,9 @@ class Sequencer:
         if (message := self.unanswered.get(name)) is not None:
             self.ended(message.original)
 
-    def rejected(self, name: int, reason: str) -> None:
-        """The exchange or its gateway has rejected a request."""
+    def rejected(self, name: int, reason: str, *, is_of_band: bool = False) -> None:
+        """The exchange or its gateway has rejected a request. `is_of_band`: for a price outside
+        the price band."""
         if (message := self._answer(name)) is None:
             return
         self.ended(name)
@@ -258,7 +260,8 @@ class Sequencer:
             kind = _NUMBERS.sub("", reason.replace(f" {request.symbol} ", " "))
             if kind not in self.rejections and len(self.rejections) >= _REASONS_KEPT:
                 kind = reason = "other reasons"
-            self.rejections.setdefault(kind, Rejections(reason, request.row)).count += 1
+                is_of_band = False
+            self.rejections.setdefault(kind, Rejections(reason, request.row, is_of_band)).count += 1
 
     def defer(self, name: int) -> None:
         """A request has met an outage and was not carried out."""

@@ -2,7 +2,19 @@
 
 import pytest
 
-from replicated_exchange.cluster.errors import NoHash, NoRoom, NotLeading, refused_query
+from replicated_exchange.cluster.errors import (
+    NO_NODE_ANSWERS,
+    NoHash,
+    NoRoom,
+    NotLeading,
+    NotListening,
+    UnknownName,
+    UnknownQuery,
+    Unreachable,
+    no_node_answers,
+    refused_query,
+)
+from replicated_exchange.oms.handlers.accounts import no_such
 
 
 @pytest.mark.parametrize(
@@ -12,9 +24,17 @@ from replicated_exchange.cluster.errors import NoHash, NoRoom, NotLeading, refus
         ("node 4 is not the leader; node 1 is", NotLeading),
         ("no state hash at this mark: it was passed over. Set a new mark", NoHash),
         ("[Errno 28] No space left on device", NoRoom),
+        (no_such("account", "NOBODY"), UnknownName),
+        ("unknown node query 'elections' with 0 values", UnknownQuery),
         ("node 9 is no member", ValueError),
     ],
 )
 def test_a_refusal_keeps_its_sentence_and_gets_the_class_of_its_cause(sentence, error_class):
     error = refused_query(sentence)
     assert (type(error), str(error)) == (error_class, sentence)
+
+
+def test_only_nodes_that_are_simply_down_need_no_details():
+    down, stuck = NotListening("node 1: down"), Unreachable("node 2: no answer")
+    assert no_node_answers([down, down]) == NO_NODE_ANSWERS
+    assert no_node_answers([down, stuck]) == f"{NO_NODE_ANSWERS} node 1: down; node 2: no answer"

@@ -13,7 +13,13 @@ from support.operations_lab import operations_lab
 from support.spare_lab import COPIES, GATEWAYS, NODES, SpareLab, spare_lab
 
 from replicated_exchange import Exchange
-from replicated_exchange.cluster.spares import IS_READY, RAN_ALONE, WAITS
+from replicated_exchange.cluster.server.readiness import (
+    IS_READY,
+    RAN_ALONE,
+    SILENT,
+    WAITS,
+    readiness_in,
+)
 from replicated_exchange.exchange.config.exposure import findings
 from replicated_exchange.exchange.config.file import load
 from replicated_exchange.exchange.connections import pairs
@@ -92,7 +98,8 @@ def test_a_process_that_serves_stops_only_while_its_spare_is_ready(
     tmp_path, monkeypatch, own, other, metrics, refusal
 ):
     config = config_with(tmp_path)
-    answers = {find_process(config, FIRST).http: own, find_process(config, SPARE).http: other}
+    said = {find_process(config, FIRST).http: own, find_process(config, SPARE).http: other}
+    answers = {at: SILENT if why == "no answer" else readiness_in(why) for at, why in said.items()}
     monkeypatch.setattr(pairs, "readiness", lambda at, **_: asyncio.sleep(0, answers[at]))
     monkeypatch.setattr(pairs, "get_text", lambda *_: asyncio.sleep(0, metrics))
     if refusal is None:

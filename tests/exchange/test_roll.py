@@ -28,6 +28,7 @@ from support.web_lab import WebLab
 
 from replicated_exchange.cluster.machine.build import run_module
 from replicated_exchange.cluster.node.http import CONDITION_S
+from replicated_exchange.cluster.server.readiness import readiness_in
 from replicated_exchange.cluster.tools.verify import verify
 from replicated_exchange.embedded.ports import free_base_port
 from replicated_exchange.exchange.commands.cluster import upgrade
@@ -202,7 +203,7 @@ def test_a_roll_that_ends_early_says_how_to_continue(config, monkeypatch, step, 
 
 def test_a_gateway_that_waits_is_ready_only_at_the_waiting_site(statuses, monkeypatch):
     why = "waits until site west takes orders"
-    monkeypatch.setattr(steps, "readiness", lambda *_, **__: asyncio.sleep(0, why))
+    monkeypatch.setattr(steps, "readiness", lambda *_, **__: asyncio.sleep(0, readiness_in(why)))
     west = steps.Steps(load(Path(__file__).parents[2] / "deploy" / "two-sites" / "west.toml"), 0)
     statuses[2]["active_site"] = "east"
     west.wait_for("gateway-fix")

@@ -85,7 +85,8 @@ async def test_a_part_names_its_event_and_an_operator_leads_it_past_that(tmp_pat
         await exchange.start_only("posttrade")
         await until_waiting(exchange, events[19], **waits)
         address = exchange.config.addresses.posttrade
-        assert await readiness(address) == ""
+        assert (await readiness(address)).serves
+        assert (await parts_of(exchange))[part]["has_bug"] is True
         assert f'waits{{part="{part}"}} 1' in await get_text(address, "/metrics")
 
         (gap,) = (await exchange.verb("recovery", "skip-gap", "--yes"))["gaps"]
@@ -164,7 +165,7 @@ async def test_a_mistyped_address_leaves_the_process_ready(tmp_path, monkeypatch
         exchange = site.web.exchange
         await site.post("/v1/signup", email="typo@example.test")
         await asyncio.sleep(3)
-        assert await readiness(exchange.config.addresses.posttrade) == ""
+        assert (await readiness(exchange.config.addresses.posttrade)).serves
         part = (await parts_of(exchange))["signup-mail"]
         assert (part["problem"], part["mail_waits"]) == ("", 1)
         assert answer in await exchange.output("status")

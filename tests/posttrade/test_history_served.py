@@ -17,13 +17,19 @@ from support.web_lab import Site, web_lab
 from replicated_exchange.cluster.server.http_library import web
 from replicated_exchange.cluster.server.http_server import HttpServer
 from replicated_exchange.cluster.settings import Address
-from replicated_exchange.exchange.records.history_client import HistoryError, download, list_days
+from replicated_exchange.exchange.records.history_client import (
+    BeingWritten,
+    HistoryError,
+    download,
+    error_in,
+    list_days,
+)
 from replicated_exchange.gateway.web.downloads import DOWNLOADS_PER_KEY
 from replicated_exchange.harness.local import WITH_POST_TRADE, wait_for
 from replicated_exchange.oms.calendar import Calendar
 from replicated_exchange.oms.commands import CommandKind
 from replicated_exchange.oms.events import TradingState
-from replicated_exchange.posttrade.gateway_port import answer_refusals
+from replicated_exchange.posttrade.gateway_port import Refusal, answer_refusals
 from replicated_exchange.posttrade.history import service
 from replicated_exchange.protocols.binaryfile import unframe
 
@@ -170,6 +176,27 @@ def test_the_verbs_download_and_replay_a_day(site, tmp_path):
     assert (replayed["messages"], replayed["is_complete"]) == (day["messages"], True)
 
 
+@pytest.mark.parametrize(
+    ("refusal", "error_class"),
+    [
+        ({"error": "wait", "code": "being_written"}, BeingWritten),
+        ({"error": "a.csv is being written: ask again"}, BeingWritten),  # an earlier release
+        ({"error": "a.csv cannot be written at present: try again later"}, HistoryError),
+    ],
+)
+def test_only_a_file_that_is_being_written_is_asked_for_again(refusal, error_class):
+    error = error_in(refusal)
+    assert (type(error), str(error)) == (error_class, refusal["error"])
+
+
+async def test_a_refusal_sends_its_code_beside_its_sentence():
+    async def route(request):
+        raise Refusal(503, "wait", "being_written")
+
+    answer = await answer_refusals(None, route)
+    assert (answer.status, answer.text) == (503, '{"error": "wait", "code": "being_written"}')
+
+
 @pytest.mark.usefixtures("processes")
 async def test_a_day_that_is_over_gets_its_files_and_new_ones_after_a_bust(tmp_path, monkeypatch):
     monkeypatch.setattr(service, "INTERVAL_S", 0.02)
@@ -194,7 +221,9 @@ async def test_a_day_that_is_over_gets_its_files_and_new_ones_after_a_bust(tmp_p
 
     try:
         assert not (await monday())["complete"], "the date has passed, but events may be missing"
-        first = await download(server.address, name, tmp_path)
+        with monkeypatch.context() as patch:  # the process refuses until the file is complete
+            patch.setattr(service, "PATIENCE_S", 0)
+            first = await download(server.address, name, tmp_path)
         market.state(TradingState.HALTED)
         history.follow(market.batches)
         second = await download(server.address, name, tmp_path)  # within the time of reuse

@@ -56,7 +56,7 @@ def process(exchange, name):
 
 async def until_it_says(exchange, name, words):
     async def says():
-        return words in (await readiness(process(exchange, name).http) or "serves")
+        return words in ((await readiness(process(exchange, name).http)).reason or "serves")
 
     await wait_for(says, f"{name} says: {words}", 60, poll_s=0.1)
 
@@ -285,7 +285,7 @@ async def test_a_spare_with_a_gap_says_why_it_waits_until_a_backup_closes_the_ga
         await until_it_says(exchange, SPARE, f"restore BACKUP --process {SPARE}`")
         await exchange.kill(FIRST)
         await asyncio.sleep(10)
-        assert "cannot take over" in await readiness(process(exchange, SPARE).http)
+        assert "cannot take over" in (await readiness(process(exchange, SPARE).http)).reason
 
         await exchange.terminate(SPARE)
         await exchange.verb("restore", tmp_path / "backup", "--process", SPARE, "--yes")

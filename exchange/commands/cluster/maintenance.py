@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, TypedDict
 
 import click
 
-from replicated_exchange.cluster.errors import NO_NODE_ANSWERS, no_node_answers
+from replicated_exchange.cluster.errors import NO_NODE_ANSWERS, are_all_down, no_node_answers
 from replicated_exchange.cluster.gaps import SHARD_NUMBERS, distance
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.tools import admin
@@ -127,7 +127,8 @@ def snapshot(config: Config, node: int | None, check: bool) -> None:
     """
     check_nodes(config, "--node", node)
     nodes = list(config.node_ids) if node is None else [node]
-    found = system.run(_take_snapshots(config, nodes, check))
+    errors: list[Exception] = []
+    found = system.run(_take_snapshots(config, nodes, check, errors))
     lines = []
     for one in (one for one in found if "problem" not in one):
         size, seconds = one["snapshot_bytes"], one["snapshot_seconds"]
@@ -139,7 +140,8 @@ def snapshot(config: Config, node: int | None, check: bool) -> None:
     if problems := [f"node {one['node']}: {one['problem']}" for one in found if "problem" in one]:
         is_reached = any(one.get("is_reached", True) for one in found)
         if node is None and not is_reached:
-            raise ExitWith(EXIT_UNREACHABLE, no_node_answers(problems))
+            sentence = NO_NODE_ANSWERS if are_all_down(errors) else no_node_answers(problems)
+            raise ExitWith(EXIT_UNREACHABLE, sentence)
         raise ExitWith(EXIT_PROBLEM if is_reached else EXIT_UNREACHABLE, "; ".join(problems))
 
 
@@ -158,9 +160,12 @@ class _SnapshotRow(TypedDict, total=False):
     snapshot_running: bool
 
 
-async def _take_snapshots(config: Config, nodes: list[int], check: bool) -> list[_SnapshotRow]:
+async def _take_snapshots(
+    config: Config, nodes: list[int], check: bool, errors: list[Exception]
+) -> list[_SnapshotRow]:
     """Take snapshots one node at a time. A failure is reported under "problem", and stops the
-    remaining nodes only if they could fail in the same way."""
+    remaining nodes only if they could fail in the same way. The other failures are added to
+    `errors`."""
     found: list[_SnapshotRow] = []
     cluster = Nodes(config)
     addresses, tls = cluster.addresses, cluster.tls
@@ -178,6 +183,7 @@ async def _take_snapshots(config: Config, nodes: list[int], check: bool) -> list
             )
             return found + [_SnapshotRow(node=other, problem=text) for other in nodes[place + 1 :]]
         except (ValueError, admin.Unreachable) as error:
+            errors.append(error)
             facts = {"problem": str(error), "is_reached": isinstance(error, ValueError)}
         found.append({"node": node, **facts})
     return found

@@ -26,6 +26,7 @@ from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.config.process_table import FIX
 from replicated_exchange.exchange.folders.data_at_rest import (
+    PlainTemporaryFolder,
     check_encrypted,
     folders_of,
     temporary_folders,
@@ -176,7 +177,9 @@ def _check_storage(config: Config, names: list[str]) -> None:
         try:
             check_encrypted(own, [*folders, *temporary], environment)
         except ConfigError as error:
-            hint = " A roll keeps the environment of `exchange up`." * ("TMPDIR" in str(error))
+            hint = ""
+            if isinstance(error, PlainTemporaryFolder):
+                hint = " A roll keeps the environment of `exchange up`."
             raise RollStopped(
                 f"{own.full_name(name)} could not start again: {error}.{hint} Nothing was restarted"
             ) from error

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any, Final, Literal, TypeVar, Unpack, overload
 
 import click
 
-from replicated_exchange.cluster.errors import ClientRefused, NoQuorum, Unreachable
+from replicated_exchange.cluster.errors import ClientRefused, NoQuorum, UnknownName, Unreachable
 from replicated_exchange.cluster.gaps import distance
 from replicated_exchange.cluster.machine import disk_steps, system
 from replicated_exchange.cluster.reader import EventReader
@@ -125,9 +125,10 @@ def refuse_unknown(config: Config, selected: AlertQuestion) -> None:
         with suppress(ClientRefused, NoQuorum, Unreachable, ConfigError):
             config = partition_with(config, symbol) if symbol else config
             system.run(catalog.SELECTED_SESSIONS.read(_nodes(config).ask, "", account, "", symbol))
-    except ValueError as error:
-        if str(error).startswith("there is no "):  # else this certificate may not ask
-            raise Failed(str(error)) from error
+    except UnknownName as error:
+        raise Failed(str(error)) from error
+    except ValueError:
+        pass  # this certificate may not ask
 
 
 @overload

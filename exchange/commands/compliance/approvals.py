@@ -24,7 +24,8 @@ from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.terminal.output import Table, listed, report, say, time_text
 from replicated_exchange.gateway.all_partitions.nodes import unique_number
 from replicated_exchange.oms.commands import ApproveChange, CommandKind, SetApprovals
-from replicated_exchange.oms.operators.declaration import WARNING
+from replicated_exchange.oms.operators.approvals import names_change
+from replicated_exchange.oms.operators.declaration import details_in
 from replicated_exchange.oms.operators.outcomes import Outcome, result_of
 from replicated_exchange.oms.queries import catalog
 
@@ -142,7 +143,7 @@ def _add_answer(name: str, is_approved: bool, help_text: str) -> None:
                 result = result._replace(outcome=Outcome.REFUSED, problem=refusal)
             if result.problem:
                 problem = result.problem
-                if result.change and f"change {number}" not in problem:
+                if result.change and not names_change(problem, number):
                     problem = f"change {number} is {result.outcome}: {problem}"
                 raise Failed(problem + _others_text(numbers[:place], numbers[place + 1 :]))
             outcomes.append(str(result.outcome))
@@ -157,8 +158,7 @@ def _add_answer(name: str, is_approved: bool, help_text: str) -> None:
 def _warnings_about(config: Config, number: int) -> list[str]:
     change = ask(config, catalog.PROPOSAL, unique_number(config.partition, number))
     details = (change["details"] if change else None) or ()
-    warnings = (line.removeprefix(WARNING) for line in details if line.startswith(WARNING))
-    return [f"change {number}: {each}" for each in warnings]
+    return [f"change {number}: {each}" for each in details_in(details).warnings]
 
 
 def _others_text(answered: tuple[int, ...], left: tuple[int, ...]) -> str:

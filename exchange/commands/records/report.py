@@ -13,7 +13,7 @@ from typing import Any, BinaryIO, Final, NotRequired, TypedDict, Unpack
 
 import click
 
-from replicated_exchange.cluster.errors import ClientRefused, NoQuorum, Unreachable
+from replicated_exchange.cluster.errors import ClientRefused, NoQuorum, UnknownName, Unreachable
 from replicated_exchange.cluster.machine import disk_steps, system
 from replicated_exchange.cluster.reader import EventReader
 from replicated_exchange.exchange.commands.dates import (
@@ -215,9 +215,10 @@ class _Part:
         try:
             if any(names):
                 self._ask_nodes(lambda nodes: catalog.SELECTED_SESSIONS.read(nodes.ask, *names))
-        except ValueError as error:
-            if str(error).startswith("there is no "):  # else this certificate may not ask
-                return str(error)
+        except UnknownName as error:
+            return str(error)
+        except ValueError:
+            pass  # this certificate may not ask
         return ""
 
 

@@ -8,7 +8,6 @@ import click
 
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.server.small_files import write_file
-from replicated_exchange.cluster.spares import WAITS
 from replicated_exchange.exchange.commands.options import (
     Failed,
     changing_verb,
@@ -48,24 +47,24 @@ def take_over(config: Config, name: str, yes: bool) -> None:
     if running_pid(config, name) is None:
         raise Failed(f"{name} does not run here: start it, or go to its machine. {_UNCHANGED}")
 
-    def reasons() -> dict[str, str]:
+    def reasons() -> pairs.Reasons:
         return system.run(pairs.reasons_of(config, pair))
 
     found = reasons()
-    if serving := [each for each, why in found.items() if pairs.holds_name(why)]:
+    if serving := [each for each, why in found.items() if why.holds_name]:
         raise Failed(f"{serving[0]} serves: see `exchange status`. {_UNCHANGED}")
-    if not found[name].endswith(pairs.consent_text(process)):
-        raise Failed(f"{name} waits for another cause ({found[name]}). {_UNCHANGED}")
-    say(f"{name} {found[name].removeprefix(WAITS)}")
+    if not found[name].needs_consent:
+        raise Failed(f"{name} waits for another cause ({found[name].reason}). {_UNCHANGED}")
+    say(f"{name} {found[name].predicate}")
     risk = _OLD_DESTINATIONS if process.kind is POST_TRADE else _OLD_CLIENTS
     confirm(yes, f"{risk}. Let {name} serve?", "nothing was changed")
     path, deadline_s = pairs.consent_path(config, process), system.monotonic() + _PATIENCE_S
     with reraised(OSError, Failed):
         try:
             write_file(path, b"", is_synced=False)
-            while not pairs.holds_name(why := reasons()[name]):
+            while not (why := reasons()[name]).holds_name:
                 if system.monotonic() > deadline_s:
-                    raise Failed(f"{name} does not serve yet ({why}): see `exchange status`")
+                    raise Failed(f"{name} does not serve yet ({why.reason}): see `exchange status`")
                 system.sleep(_POLL_S)
         finally:
             path.unlink(missing_ok=True)

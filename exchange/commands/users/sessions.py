@@ -10,7 +10,6 @@ from typing import Final, TypeAlias
 import click
 
 from replicated_exchange.cluster.machine import system
-from replicated_exchange.cluster.spares import WAITS
 from replicated_exchange.cluster.tools.admin import Unreachable
 from replicated_exchange.exchange.commands.nodes import concerned, on_nodes
 from replicated_exchange.exchange.commands.options import (
@@ -298,9 +297,7 @@ def waiting_here(config: Config, results: Reloads) -> list[str]:
     def waits(config: Config, gateway: Process) -> bool:
         """One that serves is also missing from the results if it belongs to another user."""
         at = config.bind_of(gateway, gateway.kind.http)
-        return bool(running_pid(config, gateway.name)) and system.run(readiness(at)).startswith(
-            WAITS
-        )
+        return bool(running_pid(config, gateway.name)) and system.run(readiness(at)).is_spare
 
     return [
         each.full_name(one.name)

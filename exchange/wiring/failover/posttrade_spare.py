@@ -26,13 +26,14 @@ from replicated_exchange.cluster.codec import Refusal
 from replicated_exchange.cluster.errors import ClientRefused
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.machine.folders import make_folder
+from replicated_exchange.cluster.server.readiness import consent_text
 from replicated_exchange.cluster.server.small_files import write_file
 from replicated_exchange.cluster.sites.messages import Facts
 from replicated_exchange.cluster.spares import NameClaim
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.config.process_table import Process
 from replicated_exchange.exchange.connections.nodes import Nodes
-from replicated_exchange.exchange.connections.pairs import consent_path, consent_text
+from replicated_exchange.exchange.connections.pairs import consent_path
 from replicated_exchange.exchange.connections.serving_records import WAITING_PATHS
 from replicated_exchange.exchange.data_files import SERVED_MARK
 from replicated_exchange.exchange.records import archive_location
@@ -202,7 +203,7 @@ class PostTradeWithSpare:
             return ""
         return (
             f"the other process may have later {NOTIFICATIONS}, and the nodes have no copy of "
-            f"them. Start that process. If its disk is lost, {consent_text(self._process)}"
+            f"them. Start that process. If its disk is lost, {consent_text(self._process.name)}"
         )
 
     async def _watch_holder(self) -> None:

@@ -13,11 +13,12 @@ from contextlib import suppress
 from typing import Final
 
 from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.server.readiness import consent_text
 from replicated_exchange.exchange.config import settings
 from replicated_exchange.exchange.config.errors import several
 from replicated_exchange.exchange.config.file import FILE_NAME, Config, change_mark
 from replicated_exchange.exchange.config.process_table import Process
-from replicated_exchange.exchange.connections.pairs import consent_path, consent_text
+from replicated_exchange.exchange.connections.pairs import consent_path
 from replicated_exchange.exchange.wiring.granted_clients import Grant, has_roles
 from replicated_exchange.gateway import grants
 from replicated_exchange.gateway.control import Refused
@@ -98,7 +99,7 @@ class PresentClients:
             f"its {FILE_NAME} {unusable}differs from the clients that were last served, in "
             f"{several(self._own.differing(logged))}. Give both machines the present file, and run "
             f"`exchange config apply` where the gateway serves. If that file is lost, "
-            f"{consent_text(self._process)}"
+            f"{consent_text(self._process.name)}"
         )
 
     def _file_mark(self) -> tuple[int, ...] | None:

@@ -19,6 +19,7 @@ from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.machine.folders import make_folder
 from replicated_exchange.cluster.machine.waits import wait_at_most
 from replicated_exchange.cluster.server.failures import report_failure
+from replicated_exchange.cluster.server.readiness import site_text
 from replicated_exchange.cluster.server.small_files import write_file
 from replicated_exchange.cluster.sites.link import Links
 from replicated_exchange.cluster.sites.messages import Facts, Look
@@ -35,7 +36,6 @@ from replicated_exchange.exchange.config.process_table import (
     Process,
 )
 from replicated_exchange.exchange.config.shared_keys import with_present_clients
-from replicated_exchange.exchange.config.sites import waiting_text
 from replicated_exchange.exchange.connections.nodes import Nodes
 from replicated_exchange.exchange.connections.serving_records import WAITING_PATHS
 from replicated_exchange.exchange.wiring.failover.waiting_pages import waiting_pages
@@ -207,7 +207,7 @@ class AtActiveSite:
     async def _wait(self) -> None:
         """Answer health checks until this site takes orders."""
         config, process = self._config, self._process
-        sentence = waiting_text(config.sites)
+        sentence = site_text(config.sites.here)
         logger.info("%s %s", process.name, sentence)
 
         def metrics() -> bytes:

@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from typing import Any, Final, NamedTuple, TypeAlias
 
 from replicated_exchange.oms.events import CancelReason, OrdStatus, RejectReason, TradingState
+from replicated_exchange.oms.events.stop_faults import StopFault, stop_fault_in
 from replicated_exchange.oms.price import format_price, money_text
 from replicated_exchange.oms.terms import text_before_the_upgrade
 from replicated_exchange.protocols.fix import format_utc_timestamp
@@ -174,12 +175,13 @@ def _quantity(facts: Facts) -> str:
 
 
 def _stop_price(facts: Facts) -> str:
-    if facts.found == "triggered":
+    fault, _ = stop_fault_in(facts.found)
+    if fault is StopFault.TRIGGERED:
         return (
             "The order has been triggered, so its stop price cannot change. Repeat its StopPx(99), "
             "or cancel it and enter a new stop order"
         )
-    if facts.found == "too_wide":
+    if fault is StopFault.TOO_WIDE:
         return (
             "PegOffsetValue(211) would put the stop price at or below 0, because it is "
             f"subtracted from {money(facts.limit)}. Send a smaller offset"
@@ -190,7 +192,8 @@ def _stop_price(facts: Facts) -> str:
             f"{text}: it must be above 0 for 3 and 4 and absent otherwise; only 3 can be a "
             "trailing stop"
         )
-    name = "PegOffsetValue(211)" if str(facts.found).startswith("trail") else "StopPx(99)"
+    is_of_trail = fault in (StopFault.TRAIL_AMOUNT, StopFault.TRAIL_PERCENT)
+    name = "PegOffsetValue(211)" if is_of_trail else "StopPx(99)"
     return f"{name} {_amount(facts.found)} is not a multiple of the tick {money(facts.limit)}"
 
 

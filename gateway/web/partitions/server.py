@@ -153,11 +153,10 @@ class PartitionedWebGateway(WebGateway):
             )
         logger.error("%s. It serves only the other partitions. %s", problem, remedy)
 
-    def _not_ready(self) -> str:
+    def _obstacle_in(self, state: ConnectionState) -> str:
         """A load balancer must keep a gateway through which any partition can trade."""
-        reason = super()._not_ready()
         serves = self._listener is not None and any(x.entry.is_current for x in self._site.further)
-        return "" if serves and reason == f"cluster {ConnectionState.SEARCHING}" else reason
+        return "" if serves and state is ConnectionState.SEARCHING else super()._obstacle_in(state)
 
     def awaits_answers(self, cluster: ClusterClient) -> bool:
         return any(x.entry.cluster.pending for x in self._site.links if x.entry.is_open)

@@ -140,7 +140,7 @@ async def test_the_waiting_site_writes_its_records_and_nothing_else(tmp_path, em
         ]
         assert max(held[0]) < min(held[1])
         address = west.config.addresses.posttrade
-        assert await readiness(address, 1) == "waits until site west takes orders"
+        assert (await readiness(address, 1)).reason == "waits until site west takes orders"
         assert 'exchange_posttrade_behind{part="store"} 0' in await get_text(address, "/metrics")
         with pytest.raises(ConnectionRefusedError):
             await asyncio.open_connection(*west.config.addresses.posttrade_web)

@@ -6,7 +6,7 @@ from types import SimpleNamespace
 import pytest
 from click.testing import CliRunner
 
-from replicated_exchange.cluster.errors import Unreachable
+from replicated_exchange.cluster.errors import Unreachable, refused_query
 from replicated_exchange.exchange.cli import cli
 from replicated_exchange.exchange.commands.compliance import alerts
 from replicated_exchange.exchange.commands.options import ExitWith
@@ -30,7 +30,7 @@ class Nodes:
         if account == "AWAY":
             raise Unreachable("no node answers")
         if account != "ACC1":
-            raise ValueError(f"there is no account {account!r}")
+            raise refused_query(f"there is no account {account!r}")
 
 
 def test_the_verb_refuses_an_unknown_account(monkeypatch, tmp_path, refusing_ports):

@@ -3,6 +3,7 @@
 import pytest
 from support.embedded import embedded_exchange
 
+from replicated_exchange.cluster.server.readiness import readiness_in
 from replicated_exchange.exchange.commands import book
 
 pytestmark = pytest.mark.embedded
@@ -10,7 +11,7 @@ pytestmark = pytest.mark.embedded
 
 async def test_books_that_are_not_ready_do_not_make_the_symbol_wrong(tmp_path, monkeypatch):
     async def not_ready(_):
-        return "it reads the feed"
+        return readiness_in("it reads the feed")
 
     async def no_symbols(*_):
         return {"symbols": []}

@@ -25,7 +25,12 @@ from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.file import Config, load, resolved
 from replicated_exchange.exchange.config.process_table import NODE
 from replicated_exchange.exchange.exit_codes import exit_code_of
-from replicated_exchange.exchange.folders.data_at_rest import Storage, check_start
+from replicated_exchange.exchange.folders.data_at_rest import (
+    PlainTemporaryFolder,
+    Storage,
+    check_encrypted,
+    check_start,
+)
 from replicated_exchange.exchange.folders.new_folder import write_exchange_folder
 from replicated_exchange.exchange.machine.processes import check_data_dir
 from replicated_exchange.exchange.supervision.lifecycle import own_pids
@@ -356,3 +361,13 @@ async def test_only_an_encrypted_folder_hides_orders_and_accounts(
             use_as_tmpdir(tmp_path / "memory/tmp", monkeypatch)
             with pytest.raises(ConfigError, match="locked: run `fscrypt unlock "):
                 check_data_dir(config)
+
+
+def test_a_temporary_folder_without_encryption_has_its_own_refusal(tmp_path, monkeypatch):
+    monkeypatch.setattr(Storage, "protection", lambda self, path: "")
+    config = resolved({"require_encryption": True}, tmp_path)
+    (temporary := tmp_path / "tmp").mkdir()
+    for folder, error_class in (temporary, PlainTemporaryFolder), (config.data_dir, ConfigError):
+        with pytest.raises(ConfigError) as refused:
+            check_encrypted(config, [folder], {"TMPDIR": str(temporary)})
+        assert type(refused.value) is error_class

@@ -11,7 +11,7 @@ from support.spare_lab import COPIES, GATEWAYS, NODES, Member, spare_lab
 
 from replicated_exchange.clients.fix_client import FixClientError, new_order_single
 from replicated_exchange.cluster.machine import system
-from replicated_exchange.cluster.spares import IS_READY
+from replicated_exchange.cluster.server.readiness import IS_READY
 from replicated_exchange.exchange.config.file import load
 from replicated_exchange.exchange.config.process_table import DROP_COPY
 from replicated_exchange.exchange.connections.http_client import get_text, readiness, reload_gateway
@@ -33,7 +33,7 @@ def process_of(lab, name):
 
 
 async def why_not_ready(lab, name):
-    return await readiness(process_of(lab, name).http)
+    return (await readiness(process_of(lab, name).http)).reason
 
 
 def edit_file(lab, change):

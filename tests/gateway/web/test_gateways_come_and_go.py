@@ -114,7 +114,7 @@ async def test_a_gateway_that_leaves_is_not_ready_and_then_answers_what_it_has(t
         stopping = asyncio.create_task(exchange.terminate("gateway-web-1"))
         await asyncio.sleep(0.5)
         monitoring = exchange.config.addresses.web_http[0]
-        assert "stopping" in await readiness(monitoring, has_https=False)
+        assert "stopping" in (await readiness(monitoring, has_https=False)).reason
         assert await lab.listens()
         await asyncio.sleep(0.4)
         await exchange.kill(f"node-{(await exchange.leading_node()).node_id}")

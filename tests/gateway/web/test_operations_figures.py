@@ -16,6 +16,7 @@ from replicated_exchange.exchange.config.settings import node_addresses
 from replicated_exchange.gateway.operations import sampler
 from replicated_exchange.gateway.operations.health import count_instruments, overall_state
 from replicated_exchange.gateway.operations.history import RANGES, History, Measurement
+from replicated_exchange.gateway.operations.overview import _post_trade_parts
 from replicated_exchange.gateway.operations.sampler import Reading, Sampler
 from replicated_exchange.oms.commands import CommandKind, EnterOrder
 from replicated_exchange.oms.events import EventKind
@@ -246,3 +247,20 @@ def test_the_next_phase_has_the_time_of_the_exchange():
     market = count_instruments([], []) | {"total": 0, "states": {}, "nextPhase": following}
     found = overall_state(WELL | {"market": market, "timeZone": "America/New_York"})
     assert found["reasons"][0]["text"].endswith("pre open at 08:00:00 New York time.")
+
+
+@pytest.mark.parametrize(
+    ("part", "has_bug"),
+    [
+        ({"problem": "it has failed", "has_bug": True}, True),
+        ({"problem": "the database is away", "has_bug": False}, False),
+        ({"problem": "internal error (KeyError): store cannot continue"}, True),  # earlier release
+        ({"problem": "the database is away"}, False),
+        ({"problem": ""}, False),
+    ],
+)
+def test_a_part_with_a_bug_degrades_the_state(part, has_bug):
+    rows = _post_trade_parts({"parts": {"store": part}}, None)
+    assert [row["hasBug"] for row in rows] == [has_bug]
+    expected = ("degraded", "The part store waits") if has_bug else ("ok", None)
+    test_the_state_is_ok_only_if_nothing_is_wrong({"postTrade": rows}, *expected)
