@@ -224,6 +224,12 @@ def _others(run: Facts) -> Rows:
         f"The embedded exchange takes {start} s of CPU time to start, {minute} s for a virtual "
         f"minute without orders, and {week} s for a week of jumps with settlement.",
     )
+    if day_s := run["embedded"].get("day_cpu_s"):  # a result of an earlier commit lacks it
+        yield (
+            _command(run["embedded"]),
+            f"A virtual trading day of 390 minutes with one order a minute takes {rounded(day_s)} "
+            "s of CPU time.",
+        )
 
 
 def _peers(

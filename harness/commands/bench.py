@@ -314,8 +314,9 @@ def embedded(runs: int) -> Facts:
     """Measure the CPU time of an embedded exchange.
 
     Reports the median CPU time, without the imports, of the start, of a virtual minute without
-    orders, and of a week. The week includes the start, a schedule, four trades a day and their
-    settlement.
+    orders, and of a week. The minute is the mean of ten, after two minutes in which the services
+    finish their start. The week includes the start, a schedule, four trades a day and their
+    settlement. A trading day of 390 minutes with one order a minute is measured once.
     """
     from replicated_exchange.harness.bench.embedded import measure_embedded
 
