@@ -111,7 +111,9 @@ class OwnTree:
         # A checkpoint that was handed out needs its tile after the events have been deleted.
         kept = Tile(0, edge.size // TILE_WIDTH)
         sizes = range(kept.number * TILE_WIDTH + 1, min(edge.size, self.signed_size) + 1)
-        is_kept = any(os.access(f"{self._folder}/checkpoints/{each}", os.F_OK) for each in sizes)
+        handed_out = f"{self._folder}/checkpoints"
+        has_some = os.access(handed_out, os.F_OK)  # it saves up to 255 system calls
+        is_kept = has_some and any(os.access(f"{handed_out}/{each}", os.F_OK) for each in sizes)
         for hashes in self._hashes(edge.size, size, self._bookmark):
             for tile, content in edge.append(hashes):
                 if tile.level or (is_kept and tile == kept):
