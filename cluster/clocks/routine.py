@@ -8,7 +8,7 @@ is due, and fires on time.
   still during a rest. Both ends must use it: `heartbeat_timers`, `silence_limit`, `system.awake`.
 * A poll looks for changes. It runs on time until it has seen the last activity, and then counts
   the awake time too. If it also watches a deadline, its `until_due` returns the time that is left.
-  A poll with a deadline also runs when a rest ends.
+  A poll with a near deadline also runs when a rest ends.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ UntilDue: TypeAlias = Callable[[], float]
 """Returns for how many seconds a poll will find nothing to do, unless something happens."""
 AT_END_OF_REST: Final = 1e9
 """The answer of an `until_due` for a poll that measures the time that has passed: a deadline that
-no rest reaches."""
+no rest reaches. Such a poll follows a fault or a command, but not a mere order or request."""
 
 
 class Timers(Protocol):

@@ -48,7 +48,7 @@ class QueryConnection(TcpConnection):
     fields of the MEMBERS frames in between."""
 
     def __init__(self, on_members: OnMembers | None = None) -> None:
-        self.made_s = system.monotonic()
+        self.made_s = system.awake()
         self._on_members = on_members
         self._members: tuple[Any, ...] = ()
         self._reader = FrameReader(MAX_FRAME_BYTES)
@@ -184,7 +184,7 @@ class _Pool:
         return None
 
     def keep(self, route: _Route, connection: QueryConnection) -> None:
-        left_s = min(IDLE_S, connection.made_s + AGE_S_MAX - system.monotonic())
+        left_s = min(IDLE_S, connection.made_s + AGE_S_MAX - system.awake())
         if left_s <= 0:
             connection.abort()
             return

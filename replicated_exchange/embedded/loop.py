@@ -111,7 +111,7 @@ class EmbeddedLoop(asyncio.SelectorEventLoop):
 
     def new_host(self, name: str, *, repeats: bool = True) -> Host:
         """Make a host. Its random values depend on no other host."""
-        self._note_activity()
+        self._note_disturbance()
         self._host_names[name] += 1
         seed = f"{self._seed}/{name}/{self._host_names[name]}"
         chance = Random(seed) if repeats and self._seed is not None else None
@@ -149,7 +149,7 @@ class EmbeddedLoop(asyncio.SelectorEventLoop):
     @contextlib.contextmanager
     def real_pace(self) -> Iterator[None]:
         """Skip no virtual time meanwhile, because something outside this loop takes part."""
-        self._note_activity()
+        self._note_disturbance()
         self._outside_count += 1
         try:
             yield
@@ -171,12 +171,13 @@ class EmbeddedLoop(asyncio.SelectorEventLoop):
     # --- rests ---
 
     def run_forever(self) -> None:
-        self._note_activity()  # the user's code has run since the last call
+        if self.rest is not None:
+            self.rest.note_activity()  # the user's code has run since the last call
         super().run_forever()
 
-    def _note_activity(self) -> None:
+    def _note_disturbance(self) -> None:
         if self.rest is not None:
-            self.rest.note_activity()
+            self.rest.note_disturbance()
 
     def is_disturbed(self) -> bool:
         """Whether the loop must not rest: it injects a fault, something outside takes part, or the
@@ -216,25 +217,25 @@ class EmbeddedLoop(asyncio.SelectorEventLoop):
             receiver = _host_of_key(key)
             return delay_s(self._sender_to(key), receiver) if receiver else 0.0
 
-        self._note_activity()
+        self._note_disturbance()
         self.poller.delay_s = None if delay_s is None else of_socket
         self.poller.forget_delays()
 
     def lose_datagrams(self, is_lost: Callable[[], bool] | None) -> None:
         """Drop a datagram that arrives if is_lost() says so, from now on."""
-        self._note_activity()
+        self._note_disturbance()
         self.poller.is_lost = is_lost
 
     def break_links(self, is_broken: Callable[[Host, Host | None], bool]) -> None:
         """Close each connection for which is_broken(host of one end, host of the other) holds."""
-        self._note_activity()
+        self._note_disturbance()
         for transport, host in list(self._owners.items()):
             if is_broken(host, self._peer_of(transport)):
                 self._abort(transport, host)
 
     def pause(self, host: Host) -> None:
         """Run nothing of a host until `resume`, as after SIGSTOP."""
-        self._note_activity()
+        self._note_disturbance()
         host.is_paused = True
         self._held.setdefault(host, [])
         self._inner._ready = _Holding(self._inner._ready, self._held)
@@ -242,7 +243,7 @@ class EmbeddedLoop(asyncio.SelectorEventLoop):
 
     def resume(self, host: Host) -> None:
         """Undo `pause`."""
-        self._note_activity()
+        self._note_disturbance()
         host.is_paused = False
         self._inner._ready.extend(self._held.pop(host, ()))
         if not self._held and isinstance(self._inner._ready, _Holding):
@@ -250,7 +251,7 @@ class EmbeddedLoop(asyncio.SelectorEventLoop):
 
     def cut_off(self, host: Host) -> None:
         """Close all connections of a host, and give it no new ones."""
-        self._note_activity()
+        self._note_disturbance()
         host.is_killed = True
         host.hurry()
         self._close_links_of(lambda each: each is host)
@@ -408,7 +409,7 @@ class EmbeddedLoop(asyncio.SelectorEventLoop):
 
     async def subprocess_exec(self, *arguments: Any, **options: Any) -> Any:
         transport, protocol = await super().subprocess_exec(*arguments, **options)
-        self._note_activity()
+        self._note_disturbance()
         self._children.append(transport)
         return transport, protocol
 

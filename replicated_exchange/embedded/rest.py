@@ -13,14 +13,28 @@ from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from enum import Enum, auto
 from heapq import heapify
-from typing import Any, Final, Protocol
+from typing import Any, Final, NamedTuple, Protocol
 
-from replicated_exchange.cluster.clocks.routine import UntilDue
+from replicated_exchange.cluster.clocks.routine import AT_END_OF_REST, UntilDue
 from replicated_exchange.embedded.clock import VirtualClock
 
-QUIET_S: Final = 0.8
-"""A rest starts this long after the last activity. With `_LEAD_S`, the services are awake for one
-second of a user's wait."""
+
+class _Waking(NamedTuple):
+    """How long the services stay awake after an activity."""
+
+    quiet_s: float
+    """A rest starts at the first timer after this time."""
+    step_s: float
+    """A rest that a timer of the user ends is a multiple of this, so the heartbeats continue in
+    step with the clock as before. The services are awake for one step of the user's wait."""
+
+
+_IN_TRADING: Final = _Waking(quiet_s=0.3, step_s=0.5)
+"""Idle nodes and their clients send a heartbeat each half second."""
+_AFTER_DISTURBANCE: Final = _Waking(quiet_s=0.8, step_s=1.0)
+"""The services learn of a fault or its end from heartbeats, so these run before the rest."""
+_DISTURBED_S: Final = 5.0
+"""An activity within this time after a disturbance may be a consequence of it."""
 _FOLLOWING_S: Final = 1.25
 """A poll that was planned within this time after an activity still runs on time, so that it also
 sees what the polls of other services have made of that activity."""
@@ -30,6 +44,8 @@ _SHORTEST_S: Final = 3.0
 """A shorter rest would save little."""
 LONGEST_S: Final = 300.0
 """The polls run at least this often, for changes that come from outside, such as a full disk."""
+_FAR_S: Final = 3_600.0
+"""A poll whose deadline is further away need not run at the end of a rest."""
 _ASK_AGAIN_S: Final = 1.0
 
 
@@ -45,8 +61,8 @@ class Purpose(Enum):
     HEARTBEAT = auto()
     """It is later by the length of the rest."""
     POLL = auto()
-    """Once it has seen the last activity, it is later like a heartbeat. If it has a deadline, it
-    fires at that time or at the end of the rest."""
+    """Once it has seen the last activity, it is later like a heartbeat. If it has a near deadline,
+    it fires at that time or at the end of the rest. See also AT_END_OF_REST."""
 
 
 class Timer(asyncio.TimerHandle):
@@ -83,7 +99,9 @@ class Rest:
         """One for each exchange on the loop. Without any, the loop does not rest."""
         self.active_s = clock.monotonic()
         """The time of the last activity."""
-        self.try_s = self.active_s + QUIET_S
+        self._disturbed_s = self.active_s
+        self._waking = _AFTER_DISTURBANCE
+        self.try_s = self.active_s + self._waking.quiet_s
         """When `try_to_begin` should be called next."""
         self.is_possible = True
         """False after a refusal. The loop then saves the search for the user's requests, so the
@@ -104,16 +122,25 @@ class Rest:
         is_idle = bool(self.idle_checks) and all(check() for check in self.idle_checks)
         self.is_possible = is_idle and not self._loop.is_disturbed()
         if not (self.is_possible and has_seen_requests):
+            self._disturbed_s = now_s
+            self._waking = _AFTER_DISTURBANCE
             return
         self._end = MarkedTimers(self._loop, Purpose.USER).call_later(LONGEST_S, int)
         self.began_s, self.try_s = now_s, math.inf
         self._clock.stop_awake_time()
         self._sort(self.place_s)
 
+    def note_disturbance(self) -> None:
+        """Note an activity beyond trading: a fault, its end, or a new service or command."""
+        self._disturbed_s = self._clock.monotonic()
+        self.note_activity()
+
     def note_activity(self) -> None:
-        """End the rest, if there is one, and start none for QUIET_S."""
+        """End the rest, if there is one, and stay awake for a moment."""
         self.active_s = now_s = self._clock.monotonic()
-        self.try_s = now_s + QUIET_S
+        is_disturbed = now_s < self._disturbed_s + _DISTURBED_S
+        self._waking = _AFTER_DISTURBANCE if is_disturbed else _IN_TRADING
+        self.try_s = now_s + self._waking.quiet_s
         if (began_s := self.began_s) is None:
             return
         assert self._end is not None, "a rest has an end"
@@ -132,12 +159,24 @@ class Rest:
         if timer.purpose is Purpose.HEARTBEAT:
             return math.inf
         if timer.purpose is Purpose.USER:
-            # After whole seconds, the heartbeats continue in step with the clock as before.
-            return self.began_s + math.floor(min(when_s - _LEAD_S - self.began_s, LONGEST_S))
-        if timer.purpose is Purpose.POLL and timer.planned_s > self.active_s + _FOLLOWING_S:
-            left_s = math.inf if timer.until_due is None else _ask(timer, timer.until_due)
-            return max(when_s, self._clock.monotonic() + left_s)
+            length_s = min(when_s - _LEAD_S - self.began_s, LONGEST_S)
+            return self.began_s + length_s - length_s % self._waking.step_s
+        if timer.purpose is Purpose.POLL:
+            return self._place_of_poll_s(timer)
         return when_s
+
+    def _place_of_poll_s(self, timer: Timer) -> float:
+        follows_activity = timer.planned_s <= self.active_s + _FOLLOWING_S
+        is_trading = self._waking is _IN_TRADING
+        if follows_activity and not is_trading:
+            return timer.when()
+        left_s = math.inf if timer.until_due is None else _ask(timer, timer.until_due)
+        if is_trading and left_s != AT_END_OF_REST:
+            if follows_activity:
+                return timer.when()
+            if left_s > _FAR_S:
+                return math.inf
+        return max(timer.when(), self._clock.monotonic() + left_s)
 
     def _sort(self, place_s: Callable[[Timer], float]) -> None:
         self._queue[:] = [

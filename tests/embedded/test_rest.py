@@ -2,6 +2,7 @@
 
 import asyncio
 import gc
+from collections import Counter
 from contextlib import contextmanager
 from datetime import timedelta
 from itertools import pairwise
@@ -10,7 +11,7 @@ import pytest
 from support.embedded import embedded_exchange, own_loop
 
 from replicated_exchange import Exchange
-from replicated_exchange.cluster.clocks.routine import heartbeat_pause, poll_pause
+from replicated_exchange.cluster.clocks.routine import AT_END_OF_REST, heartbeat_pause, poll_pause
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.embedded.rest import Timer
 from replicated_exchange.gateway.web.v1.stream import HEARTBEAT_S, Heartbeat
@@ -72,6 +73,60 @@ def test_a_rest_delays_heartbeats_and_polls_but_nothing_that_is_due():
     }
 
 
+@pytest.mark.parametrize(
+    ("is_disturbed", "awake_s", "expected"),
+    [
+        (False, 0.5, {"heartbeat": 1, "measuring": 1, "far deadline": 1}),
+        (True, 1.0, {"heartbeat": 2, "measuring": 2, "far deadline": 2}),
+    ],
+)
+def test_the_services_stay_awake_longer_after_a_disturbance(is_disturbed, awake_s, expected):
+    runs = Counter()
+    pauses = {
+        "fast poll": lambda: poll_pause(0.07),
+        "heartbeat": lambda: heartbeat_pause(0.49),
+        "measuring": lambda: poll_pause(2, lambda: AT_END_OF_REST),
+        "far deadline": lambda: poll_pause(2, lambda: 7_200),
+    }
+
+    async def repeat(name, pause):
+        while True:
+            await pause()
+            runs[name] += 1
+
+    async def wait():
+        host = loop.new_host("service")
+        host.is_service = True
+        loop.rest.idle_checks.append(lambda: True)
+        await asyncio.sleep(10)
+        if is_disturbed:
+            loop.lose_datagrams(None)
+        for name, pause in pauses.items():
+            host.start(repeat(name, pause))
+        before_s = loop.clock.awake()
+        await asyncio.sleep(60)
+        return loop.clock.awake() - before_s
+
+    with own_loop() as loop:
+        assert loop.run(wait()) == pytest.approx(awake_s, abs=0.001)
+    assert {name: runs[name] for name in expected} == expected
+
+
+def test_a_minute_with_one_order_runs_few_callbacks(monkeypatch):
+    minutes, ran, run = 4, [], asyncio.Handle._run
+    monkeypatch.setattr(asyncio.Handle, "_run", lambda handle: (ran.append(None), run(handle)))
+    with new_exchange(rests=True) as exchange:
+        trader, clock = exchange.trader(), exchange._services.loop.clock
+        exchange.advance(minutes=2)
+        ran.clear()
+        before_s = clock.awake()
+        for _ in range(minutes):
+            trader.buy("AAPL", 1, "90.00")
+            exchange.advance(minutes=1)
+        assert (clock.awake() - before_s) / minutes < 0.6
+        assert len(ran) / minutes < 1_050
+
+
 def test_an_idle_minute_runs_few_timers(monkeypatch):
     fired, run = [], Timer._run
     monkeypatch.setattr(Timer, "_run", lambda timer: (fired.append(None), run(timer)))
@@ -99,7 +154,7 @@ async def cut(exchange, name):
     exchange.loop.delay_delivery(lambda *ends: 1_000 if host in ends else 0)
 
 
-async def failover_s(folder, fault, rests):
+async def failover_s(folder, fault, rests, waits):
     async with embedded_exchange(folder) as exchange:
         loop = exchange.loop
         if not rests:
@@ -107,7 +162,8 @@ async def failover_s(folder, fault, rests):
         await asyncio.sleep(3)
         old = exchange.leader_now()
         term = old.core.raft.term
-        await asyncio.sleep(20)
+        for _ in range(waits):  # only the first follows a disturbance
+            await asyncio.sleep(20)
         assert (rested_s(loop) > 15) is rests
         for node in exchange.nodes():
             status = node.status()
@@ -125,12 +181,12 @@ async def failover_s(folder, fault, rests):
         return took_s
 
 
-@pytest.mark.parametrize("fault", [kill, pause, cut])
-def test_a_failover_after_a_rest_takes_the_usual_time(tmp_path, fault):
+@pytest.mark.parametrize(("fault", "waits"), [(kill, 1), (pause, 1), (cut, 1), (pause, 2)])
+def test_a_failover_after_a_rest_takes_the_usual_time(tmp_path, fault, waits):
     times_s = []
     for rests in (True, False):
         with own_loop() as loop:
-            times_s.append(loop.run(failover_s(tmp_path / str(rests), fault, rests)))
+            times_s.append(loop.run(failover_s(tmp_path / str(rests), fault, rests, waits)))
     # The silence counts from the last heartbeat, which may be up to one interval old.
     assert times_s[0] == pytest.approx(times_s[1], abs=0.005 if fault is kill else 0.1)
 
