@@ -6,7 +6,7 @@ import sqlite3
 from collections.abc import AsyncGenerator, Callable, Sequence
 from contextlib import aclosing
 from functools import cache, partial
-from typing import Any, Final
+from typing import Final, TypeVar
 
 from replicated_exchange.cluster.codec import Refusal
 from replicated_exchange.cluster.errors import ClientRefused
@@ -16,11 +16,16 @@ from replicated_exchange.cluster.tools.consumer_lags import OF_PARTITION
 from replicated_exchange.oms import wire
 from replicated_exchange.oms.accounts.corporate_action_entitlements import ActionKind
 from replicated_exchange.oms.events import (
+    AccountCalled,
+    CallEnded,
     CorporateActionApplied,
     Event,
     EventKind,
     ExchangeRestored,
+    ExecutionBusted,
     OrderExecuted,
+    OrderExecutedAway,
+    OrderFields,
     UserRevoked,
 )
 from replicated_exchange.oms.events.table import FILLS, decode
@@ -41,12 +46,13 @@ from replicated_exchange.posttrade.notifications.outbox import Outbox
 from replicated_exchange.posttrade.notifications.settings import NotificationSettings
 from replicated_exchange.posttrade.restore_confirmation import LaterEvents, Takeover
 
-_OF_ACCOUNTS: Final[dict[int, tuple[Topic, Callable[[int, int, Any], Message]]]] = {
-    **dict.fromkeys(FILLS, (Topic.FILLS, messages.fill)),
-    EventKind.EXECUTION_BUSTED: (Topic.FILLS, messages.bust),
-    EventKind.ACCOUNT_CALLED: (Topic.MARGIN_CALLS, messages.call),
-    EventKind.CALL_ENDED: (Topic.MARGIN_CALLS, messages.call_ended),
-}
+_OF_ACCOUNTS: Final = (
+    *FILLS,
+    EventKind.EXECUTION_BUSTED,
+    EventKind.ACCOUNT_CALLED,
+    EventKind.CALL_ENDED,
+)
+_OfAccount = TypeVar("_OfAccount", bound=OrderFields | AccountCalled | CallEnded)
 _EXECUTED: Final = int(EventKind.ORDER_EXECUTED)
 _trade_of: Final[Callable[[Event], tuple[str, str, int]]] = getter(
     OrderExecuted, "account", "symbol", "last_price"
@@ -84,7 +90,9 @@ class Reactions:
             if event[0] == _EXECUTED:  # most concern nobody, and are not decoded
                 account, symbol, price = _trade_of(event)
                 if self._subscribers(account, Topic.FILLS):
-                    self._notify_account(seq, time_ns, decode(event))
+                    self._notify(
+                        Topic.FILLS, messages.fill, seq, time_ns, wire.read(OrderExecuted, event)
+                    )
                 low, high = self._quiet_range(symbol)
                 if not low < price < high:
                     self._trigger(seq, time_ns, symbol, price)
@@ -96,13 +104,14 @@ class Reactions:
                     self._revoke(seq, decoded.name)
                 case ExchangeRestored():
                     self._restore(seq, time_ns, decoded)
-                case _ if decoded.kind in (
-                    EventKind.EXECUTION_BUSTED,
-                    EventKind.ORDER_EXECUTED_AWAY,
-                ):
-                    self._notify_account(seq, time_ns, decoded)
-                case _ if decoded.kind in _OF_ACCOUNTS and not decoded.owner:  # sessions get copies
-                    self._notify_account(seq, time_ns, decoded)
+                case OrderExecutedAway():
+                    self._notify(Topic.FILLS, messages.fill, seq, time_ns, decoded)
+                case ExecutionBusted():
+                    self._notify(Topic.FILLS, messages.bust, seq, time_ns, decoded)
+                case AccountCalled(owner=""):  # sessions get copies
+                    self._notify(Topic.MARGIN_CALLS, messages.call, seq, time_ns, decoded)
+                case CallEnded(owner=""):
+                    self._notify(Topic.MARGIN_CALLS, messages.call_ended, seq, time_ns, decoded)
 
     def erase(self, user: str) -> None:
         """Delete everything about a user."""
@@ -133,8 +142,14 @@ class Reactions:
         for alert in self._alerts(_ACTIVE, symbol):
             self._end(alert, "ENDED", None, messages.alert_ended(seq, time_ns, alert))
 
-    def _notify_account(self, seq: int, time_ns: int, event: Any) -> None:
-        topic, message_of = _OF_ACCOUNTS[event.kind]
+    def _notify(
+        self,
+        topic: Topic,
+        message_of: Callable[[int, int, _OfAccount], Message],
+        seq: int,
+        time_ns: int,
+        event: _OfAccount,
+    ) -> None:
         if destinations := self._subscribers(event.account, topic):
             message = message_of(seq, time_ns, event)
             for destination in destinations:
