@@ -64,6 +64,7 @@ DELAYED_MAX: Final = 100
 _NS_PER_MS: Final = 1_000_000
 _ORDER, _LIST, _LIST_CANCEL = "D", "E", "K"
 _SUBJECTS: Final = {msg_type: subject for subject, types in REQUESTS.items() for msg_type in types}
+_QUERIES: Final = (CommandKind.QUERY_ORDER, CommandKind.QUERY_LIST)
 _OF_REPORTS: Final = (FaultName.GAP, FaultName.GARBLE, FaultName.DUPLICATE)
 _REJECTED: Final = "Rejected on request of the test exchange's operator"
 _LOGGED_OUT: Final = "Logged out on request of the test exchange's operator"
@@ -267,6 +268,8 @@ class FaultInjector:
         faults, subject = self.active.get(session.settings.comp_id), _SUBJECTS.get(message.msg_type)
         if faults is None or subject is None or isinstance(outcome, Answer):
             return outcome
+        if any(command[0] in _QUERIES for command in outcome):
+            return outcome  # the copy of an earlier day's order only asks for its status
         if entry := faults.first(FaultName.REJECT, subject=subject):
             faults.count(entry, f"message {seq} is rejected")
             return _rejection(session, faults, entry.fault, message, seq, outcome[0], sending_time)

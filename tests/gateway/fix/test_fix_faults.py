@@ -15,6 +15,7 @@ from replicated_exchange.gateway.faults import PENDING_MAX
 from replicated_exchange.gateway.fix.server import FixGateway, Purpose
 from replicated_exchange.gateway.outage import expire_stale
 from replicated_exchange.oms.commands import CommandKind
+from replicated_exchange.oms.events import TradingState
 from replicated_exchange.oms.faults import COUNTERPARTY, COUNTERPARTY_SESSION, Fault
 from replicated_exchange.protocols.fix import FixDecoder, FixEncoder, format_utc_timestamp
 
@@ -292,6 +293,24 @@ async def test_a_silence_ends_with_its_time_or_its_connection(tmp_path):
         lab.provoke("silence", amount=1)
         await until(lambda: lab.faults()[-1][0] == "done", "the second has passed")
         await client.has_nothing_more()
+
+
+@pytest.mark.parametrize(
+    ("fault", "answer"), [(("fill", "next"), "39=0"), (("reject", "", 1, -1, "order"), "39=8")]
+)
+async def test_the_copy_of_an_earlier_days_order_leaves_a_fault_to_the_next_order(
+    tmp_path, fault, answer
+):
+    async with a_lab(tmp_path) as (lab, client):
+        lab.cluster.apply((CommandKind.END_DAY,))
+        lab.cluster.apply((CommandKind.SET_TRADING_STATE, "", TradingState.TRADING, ""))
+        lab.provoke(*fault)
+        client.send("D", f"97=Y|11=old|{ORDER}".replace("{now}", "20200102-15:00:00"))
+        await client.gets("35=8|11=old|150=I")
+        assert lab.faults() == [("pending", "")]
+        client.send("D", f"11=new|{ORDER}")
+        await client.gets(f"35=8|11=new|{answer}")
+        await until(lambda: lab.faults()[0][0] == "done", "the new order has met the fault")
 
 
 async def test_orders_are_filled_in_part_and_in_full_and_canceled(tmp_path):
