@@ -13,6 +13,7 @@ import pytest
 from support.embedded import embedded_exchange
 
 from replicated_exchange.clients.fix_client import FixClient
+from replicated_exchange.cluster.server.readiness import SERVES, Readiness, readiness_in
 from replicated_exchange.cluster.settings import Address
 from replicated_exchange.embedded.ports import free_base_port
 from replicated_exchange.exchange.config.file import Config, load
@@ -281,9 +282,9 @@ async def test_orders_are_accepted_and_announced_while_market_data_is_not_ready(
     books_are_complete = asyncio.Event()
     told: list[dict[str, Any]] = []
 
-    async def ready(address: Address, *, has_https: bool) -> str:
+    async def ready(address: Address, *, has_https: bool) -> Readiness:
         is_late = address == config.addresses.marketdata_http[0] and not books_are_complete.is_set()
-        return "" if not is_late and await is_ready(address) else "late"
+        return SERVES if not is_late and await is_ready(address) else readiness_in("late")
 
     monkeypatch.setattr("replicated_exchange.exchange.connections.pairs.readiness", ready)
 
