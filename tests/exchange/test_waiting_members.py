@@ -132,6 +132,26 @@ async def test_a_gateway_that_is_cut_off_does_not_flood_the_nodes(tmp_path, monk
         await trade(exchange, "OUCH1", "CLIENT2", 1)
 
 
+async def test_a_gateway_that_is_cut_off_finds_a_new_leader_and_its_grant(tmp_path):
+    """Its pauses have grown when the leader dies."""
+    async with embedded_exchange(tmp_path, tls=True) as exchange:
+        await exchange.verb("access", "grant", "fix-1", "--role=gateway", "--session=CLIENT2")
+        await asyncio.sleep(0.5)
+        assert "listens on" not in log_of(exchange, "gateway-fix").partition("listens on")[2]
+        await exchange.kill(f"node-{await exchange.leader()}")
+        await exchange.until(
+            lambda: log_of(exchange, "gateway-fix").count("listens on") == 2, "it serves the others"
+        )
+        await trade(exchange, "OUCH1", "CLIENT2", 1)
+        await exchange.verb("config", "apply")
+        member = Member(exchange.config, "CLIENT1")
+        await member.client.start()
+        bid = member.order("1")
+        await exchange.until(lambda: member.answers(bid), "the bid is answered")
+        assert member.answers(bid)[0].get(150) == "0"
+        await member.client.stop()
+
+
 async def withdraw(exchange, kind, session):
     """Take one session out of a gateway's grant, and wait until it serves the others again."""
     process = exchange.config.process(kind)

@@ -307,6 +307,10 @@ async def test_the_copy_of_an_earlier_days_order_leaves_a_fault_to_the_next_orde
         lab.provoke(*fault)
         client.send("D", f"97=Y|11=old|{ORDER}".replace("{now}", "20200102-15:00:00"))
         await client.gets("35=8|11=old|150=I")
+        old = "60=20200102-15:00:00|38=1|40=2"
+        legs = f"11=a|67=1|55=AAPL|54=1|{old}|44=100|11=b|67=2|55=AAPL|54=2|{old}|44=105"
+        client.send("E", f"97=Y|66=L1|394=3|1385=2|68=2|73=2|{legs}")
+        assert "copy was not entered" in (await client.gets("35=j|379=L1|380=1")).get(58)
         assert lab.faults() == [("pending", "")]
         client.send("D", f"11=new|{ORDER}")
         await client.gets(f"35=8|11=new|{answer}")
