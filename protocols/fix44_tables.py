@@ -2,7 +2,9 @@
 
 The notation is that of protocols/fix_tables.py. Legs and underlyings, which no share has, are left
 out; a message that carries them is rejected. Everything else of the standard's layouts is here.
-Account(1) in OrderMassCancelRequest(q) is an addition, for sessions with several accounts.
+A TradeCaptureReport(AE), which no client may send, has only the fields that a share can have.
+Account(1) in OrderMassCancelRequest(q) and TradeCaptureReportRequest(AD) is an addition, for
+sessions with several accounts.
 Source: FIX 4.4 with errata of 2003-06-18, volumes 1 to 6.
 """
 
@@ -117,6 +119,15 @@ ALLOCATED_MONEY: Final = """208 209 161 360 361 12 13 479 497 153 154 119 737 12
     741 136(137 138 139 891) 576(577)"""
 DELIVERY: Final = "780 172 169 170 171 85(165 787 781(782 783 784 801(785 786)))"
 
+TRADE_REQUEST: Final = f"""568! 569! 263 571 818 17 150 37 11 573 828 829 830 855 820 880 1
+    {ATTRIBUTES} {FINANCING} 715 336 625 943 54 442 578 579 725 726 {TEXT}"""
+TRADE_REQUEST_ACK: Final = f"568! 569! 263 748 749! 750! 442 725 726 {TEXT}"
+_OF_A_TRADE: Final = "487 856 828 829 855 830 572 881 818 263 820 880 17 527"
+TRADE_REPORT: Final = f"{_OF_A_TRADE} 568 150 748 912 325 32! 31! 30 715 63 64 573 574 797"
+TRADE_REPORT_ACK: Final = f"{_OF_A_TRADE} 939 751 60 768(769 770 771) 725 726 {TEXT} 635"
+_TRADE_SIDE: Final = f"""54! 37! 198 11 526 66 {_PARTIES} 1 660 581 81 635 15 376 377 528 529 582 40
+    18 336 625 12 13 479 497 381 118 77 {TEXT} 591 70"""
+
 _MESSAGES: Final[dict[str, str]] = {
     **SESSION_MESSAGES,
     "D": f"{_ORDER} {NEW_ORDER_ONLY}",
@@ -149,6 +160,10 @@ _MESSAGES: Final[dict[str, str]] = {
     "J": f"""{ALLOCATION} 857! 6! 124(32 17 527 31 669 29) {_PARTIES} 55! {_INSTRUMENT}
         78(79 661 573 366 80 467 81 {NESTED_PARTIES} {ALLOCATED_MONEY} {DELIVERY})""",
     "P": f"{ALLOCATION_ACK} 60! {_PARTIES} 78(79 661 366 467 776 161 360 361)",
+    "AD": f"{TRADE_REQUEST} {_PARTIES} 55 {_INSTRUMENT} 580(75 60)",
+    "AQ": f"{TRADE_REQUEST_ACK} 55 {_INSTRUMENT}",
+    "AE": f"571! {TRADE_REPORT} 570! 55! {_INSTRUMENT} 75! 60! 552!({_TRADE_SIDE})",
+    "AR": f"571! 150! {TRADE_REPORT_ACK} 55 {_INSTRUMENT} 528 529 582 1 660 581 77 591",
     "j": fix42_tables.BUSINESS_MESSAGE_REJECT,
     "B": f"{NEWS} 146(55 {_INSTRUMENT})",
 }
@@ -230,6 +245,11 @@ ENUMERATIONS: Final[dict[int, str]] = {
     910: "0 1 2 3 4",
     945: "0 1 2 3 4",
     946: "0 1 2 3 4 5 6 7 8 9 99",
+    487: "0 1 2 3 4",
+    569: "0 1 2 3 4",
+    749: "0 1 2 3 4 5 8 9 99",
+    750: "0 1 2",
+    856: "0 1 2 3 4 5 6 7",
     775: "0 1 2",
     788: "1 2 3 4",
     815: "0 1 2 3",

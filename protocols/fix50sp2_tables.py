@@ -64,6 +64,10 @@ _REPLACE_ONLY: Final = fix44_tables.REPLACE_ONLY.replace("41!", "41")
 _STATUS_REQUEST: Final = fix44_tables.STATUS_REQUEST.replace("11!", "11")
 """OrderID(37) may stand for the ClOrdID of the order."""
 
+_TRADE_IDS: Final = "1003 1040 1041 1042 1011"
+_TRADE_SIDE: Final = f"""54! {_PARTIES} 1 660 581 81 376 377 582 336 625 12 13 479 497 118 77 {TEXT}
+    591 70 1057 37 198 11 526 66 40 44 99 18 39 38 151 14 59 126 528 529 775"""
+
 _MESSAGES: Final[dict[str, str]] = {
     **_SESSION_MESSAGES,
     "D": f"{_ORDER} {fix44_tables.NEW_ORDER_ONLY} 1080 1081",
@@ -110,6 +114,13 @@ _MESSAGES: Final[dict[str, str]] = {
         819 715 828 829 582 578 442 1011 991""",
     "P": f"""{fix44_tables.ALLOCATION_ACK} 60 {_PARTIES} 78(79 661 366 1047 467 776
         {fix44_tables.NESTED_PARTIES} 161 360 361 989 993 992 80)""",
+    "AD": f"""{fix44_tables.TRADE_REQUEST} {_TRADE_IDS} 1123 {_PARTIES} 55 {_INSTRUMENT}
+        580(75 779 60)""",
+    "AQ": f"{fix44_tables.TRADE_REQUEST_ACK} {_TRADE_IDS} 55 {_INSTRUMENT}",
+    "AE": f"""{_APPLICATION_SEQUENCE} 571 {fix44_tables.TRADE_REPORT} {_TRADE_IDS} 570 {_MARKET} 55!
+        {_INSTRUMENT} 15 75 60 552!({_TRADE_SIDE})""",
+    "AR": f"""571 150 {fix44_tables.TRADE_REPORT_ACK} {_TRADE_IDS} 1123 570 32 31 {_MARKET} 55
+        {_INSTRUMENT} 15 30 75 715 63 64 573 574 797 779 381 552({_TRADE_SIDE})""",
     "j": f"45 372! {_REFERRED_VERSION} 379 380! {TEXT}",
     "B": f"""{_APPLICATION_SEQUENCE} 1472 1475(1476 1477) 1473 1474 {fix44_tables.NEWS} {_MARKET}
         146(55 {_INSTRUMENT})""",
@@ -170,6 +181,7 @@ _ENUMERATIONS: Final[dict[int, str]] = {
     380: "0 1 2 3 4 5 6 7 8 9 10 18",
     388: "0 1 2 3 4 5 6 7",
     423: "1 2 3 4 5 6 7 8 9 10 11 12 13 14 15 16 17 18 19 20 21 22 23 24 25",
+    487: "0 1 2 3 4 5",
     528: "A G I P R W M",
     529: "1 2 3 4 5 6 7 8 9 A B C D E F G H I",
     530: "1 2 3 4 5 6 7 8 9 A B C",
@@ -183,6 +195,7 @@ _ENUMERATIONS: Final[dict[int, str]] = {
     660: "1 2 3 4 5 6 99",
     851: "0 1 2 3 4 5 6 7 8 9 10 11",
     854: "0 1 2",
+    856: "0 1 2 3 4 5 6 7 8 9 10 11 12 13 14 15",
     875: "1 2 3 4 5 6 7 8 99",
     919: "0 1 2 3 4",
     1083: "1 2",
