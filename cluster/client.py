@@ -677,6 +677,7 @@ class ClusterClient:
         categories: Collection[str] | None = None,
         kinds: Collection[int] | None = None,
         patience_s: float | None = None,
+        gather_s: float = 0.0,
     ) -> EventReader:
         """Return an EventReader with this client's name, certificate and exchange."""
         return EventReader(
@@ -688,6 +689,7 @@ class ClusterClient:
             tls=self._tls,
             cluster_id=self._cluster_id,
             patience_s=patience_s,
+            gather_s=gather_s,
         )
 
     def follow(self, owners: Sequence[str], max_pending: int | None = None) -> None:
