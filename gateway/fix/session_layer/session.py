@@ -63,6 +63,9 @@ _COUNTED_APART: Final = (TEST_REQUEST, CANCEL, "K", "q")
 """MsgTypes with a separate rate limit of the same size. A TestRequest costs a stored answer, like
 an order. A client that has sent too many orders must still be able to cancel them, singly
 (OrderCancelRequest), by list (ListCancelRequest) or all at once (OrderMassCancelRequest)."""
+_NEW_ORDER_LIST: Final = "E"
+_TRADE_CAPTURE_REPORT_ACK: Final = "AR"
+"""It is not limited, because it gets no answer, and the exchange decides how many are due."""
 _MESSAGES_PER_PIECE: Final = 2_000
 """Messages written in one turn; the rest of a burst or backlog follows when there is room."""
 _RESENT_PER_PIECE: Final = 500
@@ -167,6 +170,12 @@ class Traffic:
     resent: Annotated[int, "Messages sent again, gap fills included"] = 0
 
 
+def _weight(message: FixMessage) -> int:
+    """Each order of a basket, a list without ContingencyType(1385), counts as a message."""
+    is_basket = message.msg_type == _NEW_ORDER_LIST and message.get(1385) is None
+    return max(message.tags.count(11), 1) if is_basket else 1
+
+
 class RateLimit:
     """A token bucket that holds `per_s` messages and refills within a second; 0: no limit.
 
@@ -183,13 +192,14 @@ class RateLimit:
         self._refused = 0  # within one second from the first refusal
         self._refused_since_ns = 0
 
-    def take(self, now_ns: int) -> bool:
-        """Count a message that arrived at `now_ns`. Returns False if it exceeds the limit."""
+    def take(self, now_ns: int, count: int = 1) -> bool:
+        """Count a message that arrived at `now_ns`, `count` times. Returns False if it exceeds the
+        limit."""
         if self.per_s == 0:
             return True
         self._room, self._last_ns = self._room_at(now_ns), now_ns
-        if self._room >= NS_PER_SECOND:
-            self._room -= NS_PER_SECOND
+        if self._room >= count * NS_PER_SECOND:
+            self._room -= count * NS_PER_SECOND
             return True
         if not 0 <= now_ns - self._refused_since_ns < NS_PER_SECOND:
             self._refused_since_ns = now_ns
@@ -845,7 +855,9 @@ class FixSession:
         limit = self._limits.get(msg_type, self._limit)
         is_admin = msg_type in _ADMIN_MSG_TYPES and msg_type != TEST_REQUEST
         is_wanted = self.next_in <= seq <= self._gap.asked_through and message.get(43) == "Y"
-        if is_admin or is_wanted or limit.take(received_ns):
+        if is_admin or is_wanted or msg_type == _TRADE_CAPTURE_REPORT_ACK:
+            return False
+        if limit.take(received_ns, _weight(message) if msg_type == _NEW_ORDER_LIST else 1):
             return False
         if limit.is_abused:
             self._ignored = LimitIgnored(f"{self.limit_text} and kept exceeding that limit", False)
@@ -854,7 +866,7 @@ class FixSession:
     def is_within_limit(self, message: FixMessage, now_ns: int) -> bool:
         """Whether its rate limit has room for a message. Nothing is counted."""
         limit = self._limits.get(message.msg_type, self._limit)
-        return not limit.per_s or limit.allowed(now_ns) > 0
+        return not limit.per_s or limit.allowed(now_ns) >= min(_weight(message), limit.per_s)
 
     @property
     def limit_text(self) -> str:
