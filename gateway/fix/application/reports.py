@@ -588,7 +588,11 @@ def _list_member(order: ListMember, dialect: Dialect) -> str:
 def _unknown_list(listed: ListReported, note: str | None) -> Message:
     """BusinessMessageReject(j), because a ListStatus(N) needs at least one order."""
     msg_type, reason = "M" if listed.occasion == ListOccasion.QUERIED else "K", _UNKNOWN_ID
-    text = f"ListID(66) {listed.list_id} matches no open or recent list of this session"
+    single = "OrderStatusRequest(H)" if msg_type == "M" else "OrderCancelRequest(F)"
+    text = (
+        f"ListID(66) {listed.list_id} matches no open or recent list of this session. For a list "
+        f"without ContingencyType(1385), send {single} for each order"
+    )
     if listed.occasion == ListOccasion.REPEATED:
         msg_type, reason = "E", _OTHER
         text = reject_text(RejectReason.DUPLICATE_LIST_ID, Facts(listed.list_id))

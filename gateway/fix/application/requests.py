@@ -344,7 +344,7 @@ def _asked(message: FixMessage, now: str, sender: Sender, default_time: int) -> 
     terms = None
     is_plain = not message.has_any(_NOT_PLAIN)
     if not is_plain:
-        if refusal := _refusal_of_age(message, now, sender):
+        if refusal := refusal_of_age(message, now, sender):
             return refusal
         for tag, found in message.fields:
             is_unusual = tag in _NOT_SUPPORTED and found != _usual(tag, message, sender)
@@ -397,7 +397,7 @@ def _is_of_an_earlier_day(message: FixMessage, sender: Sender) -> bool:
     return first_sent_ns is not None and first_sent_ns < sender.day_began_ns
 
 
-def _refusal_of_age(message: FixMessage, now: str, sender: Sender) -> Refusal | None:
+def refusal_of_age(message: FixMessage, now: str, sender: Sender) -> Refusal | None:
     """Reject a resent order that is stale, or was meant for an earlier trading day."""
     if message.get(_POSS_DUP_FLAG) != "Y":
         return None
@@ -769,7 +769,7 @@ def translate(message: FixMessage, seq: int, now: str, sender: Sender) -> Outcom
     if msg_type not in REQUESTS:
         if msg_type in REJECTS:
             return ()
-        taken = " ".join(filter(sender.dialect.dictionary.supports, REQUESTS))
+        taken = " ".join(filter(sender.dialect.dictionary.supports, (*REQUESTS, "AD", "AR")))
         text = f"MsgType(35)={msg_type} is not supported; this session accepts {taken}"
         return business_reject(message, seq, UNSUPPORTED_MESSAGE, text)
     handler, lengths = REQUESTS[msg_type]
