@@ -51,6 +51,7 @@ from replicated_exchange.gateway.fix.application.requests import (
     Answer,
 )
 from replicated_exchange.gateway.fix.application.texts import news
+from replicated_exchange.gateway.fix.capture.service import CAPTURE_REQUESTS, TradeCapture
 from replicated_exchange.gateway.fix.client_session import (
     ClientSession,
     TimedEvent,
@@ -202,6 +203,7 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
         """Trading session -> the client sessions that receive its events."""
 
         self.logons = Logons(self)
+        self._capture = TradeCapture(self)
         self.backend = backend(self)
         self.faults = faults(self) if faults else None
         self.recorder = recorder(self) if recorder else None
@@ -368,6 +370,7 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
         self._periods.until_ns = 0  # new sessions need their period
         self.follow_schedule(now_ns)
         self._report_past(past, now_ns)
+        self._capture.end_changed_scopes()
         for session in self.sessions.values():
             self.flush(session, now_ns)
         self.waiting_positions.remove(self.audience, HOME)
@@ -501,8 +504,12 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
         """Handle a session event and all that follow from it. The caller flushes."""
         while event is not None:
             if isinstance(event, Received):
-                self._requests.deliver(session, event, now_ns, received_ns)
+                if event.message.msg_type in CAPTURE_REQUESTS:
+                    self._capture.deliver(session, event, now_ns)
+                else:
+                    self._requests.deliver(session, event, now_ns, received_ns)
             elif isinstance(event, LogonReceived):
+                self._capture.leave(session)  # a Logon may reset the numbers of a running session
                 self.logons.check(session, event.message, now_ns, received_ns)
             elif isinstance(event, LimitIgnored):
                 self.log_out(session, event.text, now_ns)
@@ -822,6 +829,7 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
         if self.faults is not None:
             self.faults.leave(session, self.clock_ns())
         self.backend.leave(session)
+        self._capture.leave(session)
         logger.info("%s disconnected: %s", session.settings.comp_id, reason)
         self.counters.disconnects += 1
 
@@ -929,6 +937,7 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
         more is stored, sent or read; the next process continues from the stores."""
         self.is_abandoned = True
         self._admission.abort()
+        self._capture.close()
         for session in self.sessions.values():
             session.connection = None
             self.logons.end_redelivery(session)
@@ -936,6 +945,7 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
     def close(self) -> None:
         """Close the stores. Everything that was sent is in them."""
         self._admission.abort()
+        self._capture.close()
         for session in self.sessions.values():
             self.logons.end_redelivery(session)
             if self.is_abandoned:

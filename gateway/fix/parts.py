@@ -74,6 +74,7 @@ class Gateway(Protocol):
 
     backend: Backend
     faults: Faults | None
+    recorder: Recorder | None
     front: Front
     send: Send
 
@@ -109,7 +110,7 @@ class Backend(ABC):
         """The required size of the command queue."""
 
     def queue_of(self, event_seq: int) -> ClusterClient:
-        """The queue for a command that follows from this event."""
+        """The client of the log that has this event, and takes the commands that follow from it."""
         return self._entry.queue
 
     # ---- requests ----

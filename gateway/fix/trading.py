@@ -8,6 +8,7 @@ from replicated_exchange.cluster.client import ClusterClient
 from replicated_exchange.cluster.codec import pack
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.server import bugs
+from replicated_exchange.gateway.fix.application import baskets
 from replicated_exchange.gateway.fix.application.failed_reports import report_or_news
 from replicated_exchange.gateway.fix.application.open_requests import (
     LISTED_KINDS,
@@ -20,6 +21,7 @@ from replicated_exchange.gateway.fix.application.requests import (
     OTHER,
     REQUESTS,
     Answer,
+    Handler,
     Outcome,
     business_reject,
     translate,
@@ -62,6 +64,7 @@ _SESSION_RESTORED: Final = int(EventKind.SESSION_RESTORED)
 _TRADING_DAY_STARTED: Final = int(EventKind.TRADING_DAY_STARTED)
 _UNAVAILABLE: Final = "The exchange is temporarily unavailable"
 _REFUSED: Final = f"{_UNAVAILABLE}; the request was not entered. Send it again later"
+_BUSY: Final = "Too many requests are waiting"
 _CLOSED_BY_THE_EXCHANGE: Final = (
     "The exchange has closed the session because the gateway was disconnected for too long"
 )
@@ -93,7 +96,8 @@ class Trading(Backend):
     @property
     def queue_capacity(self) -> int:
         """The required size of the command queue: the limit for orders, plus commands that cannot
-        wait (early messages, books, pages of lists, opening and closing of sessions)."""
+        wait (early messages, books, pages of lists, opening and closing of sessions). The rest of a
+        basket fits into the margin."""
         per_session = self._entry.settings.max_early_messages + MAX_EXTRA_COMMANDS + 2
         return self._entry.settings.max_pending + per_session * len(self._entry.sessions) + 1_000
 
@@ -142,6 +146,9 @@ class Trading(Backend):
         if is_over_limit:
             self._entry.counters.over_limit += 1
             outcome = business_reject(message, seq, OTHER, session.fix.limit_text)
+        elif message.msg_type == baskets.NEW_ORDER_LIST and baskets.is_basket(message):
+            self._deliver_basket(session, received, sending_time, received_ns)
+            return
         elif self._entry.outage.is_long and message.msg_type in REQUESTS:
             outcome = business_reject(message, seq, NOT_AVAILABLE, _REFUSED)
         elif message.msg_type in LONG_ANSWERS and (refusal := session.listings.refusal(message)):
@@ -172,12 +179,80 @@ class Trading(Backend):
         self._entry.counters.commands += len(outcome)
         waiting[session] = None
 
+    def _deliver_basket(
+        self, session: ClientSession, received: Received, now: str, received_ns: int
+    ) -> None:
+        message, seq, _ = received
+        if self._entry.outage.is_long:
+            text = baskets.refusal_text(message, _UNAVAILABLE)
+            self._entry.answer(
+                session, business_reject(message, seq, NOT_AVAILABLE, text), seq, now
+            )
+            return
+        # The gateway's own answers precede the last command, so they must not record the message
+        # as processed for a spare.
+        delayed_from = session.unprocessed_from
+        session.unprocessed_from = delayed_from or seq
+        to = Destination(self._entry.queue, session.unanswered, self._entry.waiting)
+        for order in self.open_basket(session, received, now):
+            self.deliver_of_basket(session, order, now, received_ns, to)
+        session.unprocessed_from = delayed_from
+
+    def open_basket(self, session: ClientSession, received: Received, now: str) -> list[Received]:
+        """Acknowledge a basket and return its orders, or refuse it and return none."""
+        message, seq, _ = received
+        orders = baskets.read_orders(message)
+        if isinstance(orders, str):
+            self._entry.answer(session, business_reject(message, seq, OTHER, orders), seq, now)
+            return []
+        ack = baskets.acknowledgement(message, orders, now, session.dialect)
+        self.answer_in_basket(session, message, ack, now)
+        return [received._replace(message=order) for order in orders]
+
+    def deliver_of_basket(
+        self,
+        session: ClientSession,
+        received: Received,
+        now: str,
+        received_ns: int,
+        to: Destination,
+    ) -> None:
+        """Turn one order of a basket into a command, or reject it."""
+        order, seq, _ = received
+        assert isinstance(order, baskets.BasketOrder), "open_basket() has made it"
+        # Only messages that have waited behind a gap are delivered without room in the queue.
+        if to.queue.pending >= self._entry.settings.max_pending + baskets.MAX_ORDERS:
+            outcome: Outcome = baskets.not_entered(order, seq, now, session.sender, _BUSY)
+        else:
+            outcome = self.translate_or_reject(session, order, seq, now, baskets.translate_order)
+        if isinstance(outcome, Answer):
+            self.answer_in_basket(session, order, outcome, now)
+            return
+        for command in outcome:
+            to.unanswered.add(1, to.queue.submit(command), seq, received_ns)
+        self._entry.counters.commands += len(outcome)
+        to.waiting[session] = None
+
+    def answer_in_basket(
+        self, session: ClientSession, message: FixMessage, answer: Answer, now: str
+    ) -> None:
+        """Send one of several answers. It does not mark the message as answered, because a crash
+        may still lose the other orders."""
+        self._entry.counters.answered_by_gateway += 1
+        mark = "97=Y\x01" if baskets.is_copy(message) else ""
+        self._entry.send(session, answer.msg_type, mark + answer.body, now)
+
     def translate_or_reject(
-        self, session: ClientSession, message: FixMessage, seq: int, sending_time: str
+        self,
+        session: ClientSession,
+        message: FixMessage,
+        seq: int,
+        sending_time: str,
+        handler: Handler | None = None,
     ) -> Outcome:
         """The rejection for a bug is stored like any other, so the message does not come back."""
         try:
-            outcome = translate(message, seq, sending_time, session.sender)
+            outcome = (handler or translate)(message, seq, sending_time, session.sender)
             if (faults := self._entry.faults) is not None:
                 outcome = faults.change_outcome(session, message, seq, sending_time, outcome)
             pack(outcome)  # no command is queued unless all can be

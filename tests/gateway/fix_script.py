@@ -17,6 +17,7 @@ gateway.
     lose CLIENT1              as kill, and the store of this session is lost
     kill                      the gateway is killed and started again on its stores
     stop                      the gateway is stopped in good order and started again
+    prune                     the nodes delete all events so far
     block                     CLIENT1 reads nothing any more
     set KEY VALUE             a field of the settings (FixGatewaySettings or FixSessionSettings)
     set schedule START END [reset]   the hours of the sessions (UTC), and whether numbers are reset
@@ -70,6 +71,7 @@ from replicated_exchange.protocols.fix import (
 from replicated_exchange.protocols.fix_dictionary import VERSIONS
 
 TICK_NS = NS_PER_SECOND // 10
+TURNS_OF_TASKS = 50
 HIDDEN_TAGS = frozenset((9, 49, 56, 52, 60, 10))
 DICTIONARIES = {dictionary.begin_string: dictionary for dictionary in VERSIONS.values()}
 USUAL = (8, "FIX.4.4")
@@ -147,6 +149,20 @@ class ScriptPlayer:
 
     def play(self, lines: list[str]) -> list[str]:
         """The output lines of a script."""
+        if any("35=AD|" in line for line in lines):
+            return asyncio.run(self._play_with_tasks(lines))
+        return self._play(lines)
+
+    async def _play_with_tasks(self, lines: list[str]) -> list[str]:
+        """Trade capture works in tasks, which come to rest after each line."""
+        for line in lines:
+            self._play([line])
+            for _ in range(TURNS_OF_TASKS):
+                await asyncio.sleep(0)
+            self._settle()
+        return self.output
+
+    def _play(self, lines: list[str]) -> list[str]:
         for line in lines:
             word, _, rest = line.partition(" ")
             if word == "set":
@@ -213,6 +229,7 @@ class ScriptPlayer:
                     "kill": self.kill,
                     "stop": self._stop,
                     "block": self._block,
+                    "prune": self.cluster.delete_events,
                 }
                 steps[word]()
             self._settle()
@@ -246,6 +263,8 @@ class ScriptPlayer:
         """SIGKILL: nothing is closed, written or told; what the stores hold is all there is."""
         if self._client is not None:
             self._client.kill()
+        for reader in self.cluster.readers:
+            reader.cancel()
         self._soon.clear()
         self.transports.clear()
         self._order_entry = None

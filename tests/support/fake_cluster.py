@@ -85,6 +85,8 @@ class FakeCluster:
         self.commands: list[Command] = []
         self.submitted_bytes = bytearray()
         self.clients: list[FakeClusterClient] = []
+        self.readers: list[asyncio.Future[None]] = []
+        """Those that wait for the next entry."""
         self.sinks: dict[int, Any] = {}
         """The publisher of the feed in each node that answers."""
         self.leader_id = 1
@@ -114,6 +116,9 @@ class FakeCluster:
         events = list(unpack(pack(made)))
         self.events += events
         self.entries.append(entry._replace(last_event_seq=len(self.events)))
+        while self.readers:
+            if not (reader := self.readers.pop()).done():
+                reader.set_result(None)
         self.schedule()
         return events
 
@@ -217,7 +222,7 @@ def _reference_data(comp_ids: Sequence[str]) -> Command:
 
 
 class FakeReader:
-    """An EventReader. It never suspends its caller."""
+    """An EventReader. It suspends its caller only to wait for new events."""
 
     def __init__(self, cluster, kinds=None, owners=None):
         self._cluster, self._kinds, self._owners = cluster, kinds, owners
@@ -235,9 +240,17 @@ class FakeReader:
     async def batches(self, after, until):
         if after.number + 1 < self._cluster.first_kept:
             raise ClientRefused("deleted", Refusal.NOT_KEPT)
-        for time_ns, events in self._cluster.by_entry(after.number, until.number):
-            wanted = _wanted(events, self._owners, self._kinds)
-            yield ReadBatch(0, time_ns, wanted, Position(number=events[-1][0]), 0)
+        cluster = self._cluster
+        while True:
+            last = len(cluster.events) if until is None else until.number
+            for time_ns, events in cluster.by_entry(after.number, last):
+                after = Position(number=events[-1][0])
+                yield ReadBatch(0, time_ns, _wanted(events, self._owners, self._kinds), after, 0)
+            if until is not None:
+                return
+            if after.number >= len(cluster.events):
+                cluster.readers.append(asyncio.get_running_loop().create_future())
+                await cluster.readers[-1]
 
 
 def _wanted(numbered, owners, kinds=None):
@@ -327,7 +340,7 @@ class FakeClusterClient:
         self.from_event_seq = from_event_seq
         self._next_event_seq = from_event_seq or len(self._cluster.events) + 1
 
-    def reader(self, *, kinds=None, owners=None, categories=None, patience_s=None) -> FakeReader:
+    def reader(self, *, kinds=None, owners=None, categories=None, **pace) -> FakeReader:
         return FakeReader(self._cluster, kinds, owners)
 
     also_deliver_to = ClusterClient.also_deliver_to

@@ -24,30 +24,41 @@ _IMMEDIATE: Final = "1"  # ListExecInstType(433)
 _NO_BIDDING: Final = "3"  # BidType(394)
 
 
-def read_entries(message: FixMessage) -> list[FixMessage] | str:
-    """Each order of a validated list as a message with the list's header; or Text(58) of the
-    reason why the list is not supported."""
-    get, tags, values = message.get, message.tags, tuple(message.values)
-    contingency = get(1385)
-    if contingency is None:
-        return f"ContingencyType(1385) is missing; {_USE_A_TYPE}"
-    if contingency not in (_ONE_TRIGGERS_THE_OTHER, *_OF_A_PAIR):
-        return not_supported(1385, contingency, _USE_A_TYPE).text
+def unsupported_instruction(message: FixMessage) -> str | None:
+    """Text(58) if a list is not to be executed at once and as it stands."""
     for tag, usual in ((394, _NO_BIDDING), (433, _IMMEDIATE), (69, None)):
-        if get(tag) not in (None, usual):
-            return not_supported(tag, get(tag), f"use {usual}" if usual else "leave it out").text
+        if (found := message.get(tag)) not in (None, usual):
+            return not_supported(tag, found, f"use {usual}" if usual else "leave it out").text
+    return None
+
+
+def split_orders(message: FixMessage) -> list[FixMessage]:
+    """Each order of a validated list as a message with the list's header."""
+    tags, values = message.tags, tuple(message.values)
     starts = [place for place, tag in enumerate(tags) if tag == 11]
-    if get(893) == "N" or (get(68) or "").lstrip("0") != str(len(starts)):
-        return "TotNoOrders(68) differs from NoOrders(73); send all orders in one message"
-    counts = (2, 3) if contingency == _ONE_TRIGGERS_THE_OTHER else (2,)
-    if len(starts) not in counts:
-        allowed = " or ".join(map(str, counts))
-        return f"ContingencyType(1385) {contingency} needs {allowed} orders, not {len(starts)}"
-    head = slice(starts[0])
+    head = slice(starts[0] if starts else 0)
     return [
         FixMessage(tags[head] + tags[start:end], values[head] + values[start:end], message.is_plain)
         for start, end in pairwise((*starts, len(tags)))
     ]
+
+
+def read_entries(message: FixMessage) -> list[FixMessage] | str:
+    """The orders of a list with a ContingencyType(1385); or Text(58) of the reason why the list is
+    not supported. A list without that field is a basket (baskets.py)."""
+    get, entries = message.get, split_orders(message)
+    contingency = get(1385)
+    if contingency not in (_ONE_TRIGGERS_THE_OTHER, *_OF_A_PAIR):
+        return not_supported(1385, contingency, _USE_A_TYPE).text
+    if text := unsupported_instruction(message):
+        return text
+    if get(893) == "N" or (get(68) or "").lstrip("0") != str(len(entries)):
+        return "TotNoOrders(68) differs from NoOrders(73); send all orders in one message"
+    counts = (2, 3) if contingency == _ONE_TRIGGERS_THE_OTHER else (2,)
+    if len(entries) not in counts:
+        allowed = " or ".join(map(str, counts))
+        return f"ContingencyType(1385) {contingency} needs {allowed} orders, not {len(entries)}"
+    return entries
 
 
 def arranged(message: FixMessage, legs: Sequence[Leg]) -> tuple[int, tuple[Leg, ...]]:

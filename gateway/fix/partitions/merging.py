@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Collection
 from typing import Final, Protocol, final
 
-from replicated_exchange.cluster.client import EventBatch
+from replicated_exchange.cluster.client import ClusterClient, EventBatch
 from replicated_exchange.cluster.gaps import SHARD_NUMBERS
 from replicated_exchange.gateway.audience import Numbered, events_by_reader
 from replicated_exchange.gateway.fix.client_session import ClientSession, Times
@@ -242,6 +242,9 @@ class PartitionedDropCopy(DropCopy):
     def __init__(self, entry: OrderEntry) -> None:
         super().__init__(entry)
         self.merger = Merger(entry, self, None)
+
+    def queue_of(self, event_seq: int) -> ClusterClient:
+        return self.merger.links[event_seq // SHARD_NUMBERS].client
 
     def adopt(self, store: SessionStore) -> None:
         if not store.marks:

@@ -24,6 +24,7 @@ from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.server import bugs
 from replicated_exchange.cluster.server.tasks import Tasks
 from replicated_exchange.gateway.audience import Numbered
+from replicated_exchange.gateway.fix.application import baskets
 from replicated_exchange.gateway.fix.application.allocations import Rejection, rejected
 from replicated_exchange.gateway.fix.application.open_requests import MAX_LISTINGS
 from replicated_exchange.gateway.fix.application.reports import ORDER_REPORTS
@@ -248,11 +249,17 @@ class PartitionedTrading(Backend):
         self, session: ClientSession, received: Received, now_ns: int, received_ns: int
     ) -> None:
         assert isinstance(session, PartitionedSession), "session_class has made it"
-        seq, request = received.seq, Request(received, received_ns)
+        message, seq, is_over_limit = received
         if seq in session.store.answered or any(join.seq == seq for join in session.joins):
             return
-        if session.unchecked or not self._start(session, request, now_ns):
-            session.unchecked.append(request)
+        parts = [received]
+        is_list = message.msg_type == baskets.NEW_ORDER_LIST
+        if is_list and baskets.is_basket(message) and not is_over_limit:
+            parts = self._trading.open_basket(session, received, format_utc_timestamp(now_ns))
+        for part in parts:
+            request = Request(part, received_ns)
+            if session.unchecked or not self._start(session, request, now_ns):
+                session.unchecked.append(request)
 
     def _start(self, session: PartitionedSession, request: Request, now_ns: int) -> bool:
         """Returns False if the request must be held, because it may be a duplicate."""
@@ -342,10 +349,16 @@ class PartitionedTrading(Backend):
         (message, seq, _), join = request.received, request.join
         # A message from before the Logon may be in the partition's log. A rejection could then be
         # false, so the message waits for the partition.
-        may_be_there = seq < session.logon_seq and (leg.covered is None or seq <= leg.covered)
+        may_be_there = seq < session.logon_seq and (
+            leg.covered is None or seq <= leg.covered or type(message) is baskets.BasketOrder
+        )
         if leg.is_down and join is not None:
             join.give_up(leg.number)
             self._go_on(session, join, now_ns)
+        elif leg.is_down and not may_be_there and isinstance(message, baskets.BasketOrder):
+            now, why = format_utc_timestamp(now_ns), unavailable([leg.number])
+            answer = baskets.not_entered(message, seq, now, session.sender, why)
+            self._trading.answer_in_basket(session, message, answer, now)
         elif leg.is_down and not may_be_there:
             text = f"{unavailable([leg.number])}; the request was not entered. Send it again later"
             answer = business_reject(message, seq, NOT_AVAILABLE, text)
@@ -367,7 +380,12 @@ class PartitionedTrading(Backend):
         is_covered &= not request.is_diverted
         if join is None and not is_covered:
             to = Destination(self.links[leg.number].client, leg.unanswered, self._busy[leg.number])
-            self._trading.deliver(session, request.received, now_ns, request.received_ns, to)
+            received, received_ns = request.received, request.received_ns
+            if type(received.message) is baskets.BasketOrder:
+                now = format_utc_timestamp(now_ns)
+                self._trading.deliver_of_basket(session, received, now, received_ns, to)
+            else:
+                self._trading.deliver(session, received, now_ns, received_ns, to)
         elif join is not None and is_covered and join.runs_once:
             # The partition has done its share for an earlier process. Its answer has arrived
             # already, or follows if the command still waits in the state machine.

@@ -175,7 +175,8 @@ class LogRecorder:
     def _record_change(
         self, session: ClientSession, kind: Callable[..., Record], counts: Counts, *fields: Any
     ) -> None:
-        record = kind(session.settings.comp_id, counts, session.fix.next_in - 1, *fields)
+        received = (session.unprocessed_from or session.fix.next_in) - 1
+        record = kind(session.settings.comp_id, counts, received, *fields)
         # A client must see no number before the log has it, or the spare would use it again. That
         # includes a connection that still gets its Logout.
         both = session.connection, session.leaving
