@@ -60,12 +60,14 @@ _REQUEST, _REPORT_ACK = "AD", "AR"
 CAPTURE_REQUESTS: Final = frozenset((_REQUEST, _REPORT_ACK))
 MAX_OPEN_REQUESTS: Final = 8
 """Subscriptions and unfinished snapshots of one session."""
-PIECE: Final = 100
+PIECE: Final = 50
 """Trades that are looked at in one turn of the loop."""
 _SNAPSHOT_READERS: Final = 8
 _BACKLOG_MAX: Final = 2_000
 """A snapshot pauses while so many messages wait for its client."""
 _PAUSE_S: Final = 0.01
+_REST_S: Final = 0.002
+"""Between two pieces of a snapshot. An order takes several turns of the loop."""
 _PATIENCE_S: Final = 5.0
 _GATHER_S: Final = 0.01
 _SUBSCRIBE, _UNSUBSCRIBE = "1", "2"  # SubscriptionRequestType(263)
@@ -273,7 +275,7 @@ class TradeCapture:
                     if unflushed >= PIECE:
                         unflushed = 0
                         self._flush(session)
-                        await asyncio.tasks.sleep(_PAUSE_S if self._must_wait(session) else 0)
+                        await asyncio.tasks.sleep(_PAUSE_S if self._must_wait(session) else _REST_S)
                         if self._must_wait(session):
                             return
         place.cursor = end.number
