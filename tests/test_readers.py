@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from replicated_exchange.gateway.fix.application import reports
+from replicated_exchange.gateway.fix.capture.messages import TRADE_KINDS
 from replicated_exchange.gateway.ouch import outbound
 from replicated_exchange.gateway.records import rows
 from replicated_exchange.gateway.web.v1 import stream
@@ -37,6 +38,7 @@ _BY_BRANCHES_OF_RTS_24 = {Kind.ORDER_EXECUTED, Kind.ORDER_CANCELED, Kind.EXECUTI
 READERS = {
     # name: (the kinds in its table, the kinds that it ignores)
     "FIX and drop copy": (reports.ORDER_REPORTS, set()),
+    "trade capture": (TRADE_KINDS, WITHOUT_MONEY),
     # OUCH has no stop orders, lists or lasting orders, and reports a delay only by its end.
     "OUCH": (outbound._MAKERS, TURNS - {Kind.ORDER_RELEASED}),
     "web stream": (stream.EVENT_NAMES, PENDING),

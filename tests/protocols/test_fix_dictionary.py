@@ -43,6 +43,7 @@ def test_the_versions_have_their_names():
 def test_each_version_has_the_messages_that_the_standard_has():
     order_entry = set("DEFGHJKMNP89jB012345AVWXYcdefgh")
     later = order_entry | {"AF", "q", "r", "x", "y", "AN", "AO", "AP", "BB", "BA", "BG"}
+    later |= {"AD", "AE", "AQ", "AR"}
     for dictionary, expected in ((FIX42, order_entry), (FIX44, later), (FIX50SP2, later)):
         supported = {t for t in dictionary.msg_types if dictionary.supports(t)}
         assert supported == expected, dictionary.name
@@ -129,7 +130,7 @@ REJECTS = [
     ("ZZ", [], (35, 11)),
     ("", [], (35, 4)),
     ("I", [], (35, 11)),
-    ("AE", [(1, "whatever")], None),  # in the standard, not with us: the session's j
+    ("AK", [(1, "whatever")], None),  # in the standard, not with us: the session's j
     ("A", [(98, "9"), (108, "30")], (98, 5)),
     ("A", [(98, "0"), (108, "3O")], (108, 6)),
     ("A", [(98, "0"), (108, "30"), (8013, "1")], (8013, 6)),
