@@ -48,6 +48,8 @@ def core_bounds(state: ExchangeState) -> tuple[int, ...]:
         rules.caps_quotes_after_self_trades,
         rules.has_one_band,
         rules.one_firm_moves_marks,
+        rules.orders_keep_their_echo,
+        rules.cancel_may_omit_side,
     )
 
 

@@ -229,6 +229,12 @@ class Rules:
         """A statement of all balances names the accounts below their margin. From the first such
         statement on, the ledger of clearing pays creditors only what debtors have covered."""
 
+        # FIX orders
+        self.orders_keep_their_echo = since_8
+        """An order keeps the memo of its FIX request, and each of its events repeats it."""
+        self.cancel_may_omit_side = since_8
+        """A CancelOrder may have SAME_SIDE."""
+
         # Numbered orders
         self.numbered_orders_end_with_the_day = since_4
         """The expire time of a numbered order is a duration, and the order ends with the day."""

@@ -41,7 +41,7 @@ def with_names(naming: Sequence[SetIdentifiers], scheduled: LeaderTask) -> Leade
     ) -> Sequence[Command]:
         commands = list(scheduled(state, now_ns, clients))
         if left and state.is_loaded and state.rules.version >= _NAMES_FROM_RULES:
-            if not state.identifiers.names_checksum and state.proposals.approvals <= 1:
+            if not state.identifiers.checksums["name"] and state.proposals.approvals <= 1:
                 for setting in left:
                     if listed := tuple(row for row in setting.rows if row[1] in state.listings):
                         commands.append(setting._replace(rows=listed))

@@ -91,6 +91,8 @@ class FullReplaceOrder(ReplaceOrder):
     account: str = ""
 
 
+SAME_SIDE: Final = 127
+"""In a CancelOrder: the request does not state the side of its order."""
 SAME_TIME_IN_FORCE: Final = 127
 """In a ReplaceOrder: the order keeps its time in force, and its expire time unless the terms have
 one."""

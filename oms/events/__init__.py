@@ -11,7 +11,8 @@ event, at fixed positions (ORDER_FIELDS). `memo` repeats the memo of the request
 oms.terms.Terms with the current stop price; plain orders omit it. Accepts, replaces and query
 answers always carry the terms. Other events carry them, except under rules 3, if the order has a
 stop price or an expire time, which FIX requires in every report. A `fee` of 0 is omitted, too.
-All events of a linked order have its terms, and end with `link`, an oms.linked_orders.Link.
+All events of a linked order have its terms, and `link`, an oms.linked_orders.Link. After its
+acceptance, all events of a FIX order end with its `echo` (oms/attribution.py), if it has one.
 
 Each subject has a file, kinds.py has the numbers, and codes.py the enumerations that events carry.
 This file exports the names of all_names.py. table.py lists all events with their categories, and

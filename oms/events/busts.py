@@ -36,6 +36,7 @@ class ExecutionBusted(OrderFields):
     fill_number: int = 0
     is_corrected: bool = False
     adjustments: tuple[tuple[str, str, int, int], ...] = ()
+    echo: bytes = b""
 
 
 class TradeBusted(NamedTuple):

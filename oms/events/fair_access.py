@@ -44,6 +44,7 @@ class OrderDelayed(OrderFields):
     is_batched: bool
     terms: tuple[Any, ...] = ()
     link: tuple[Any, ...] = ()
+    echo: bytes = b""
 
 
 @named_tuple
@@ -59,3 +60,4 @@ class OrderReleased(OrderFields):
     is_marketable: bool
     terms: tuple[Any, ...] = ()
     link: tuple[Any, ...] = ()
+    echo: bytes = b""

@@ -56,3 +56,4 @@ class OrderActivated(OrderFields):
 
     terms: tuple[Any, ...] = ()
     link: tuple[Any, ...] = ()
+    echo: bytes = b""

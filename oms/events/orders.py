@@ -35,6 +35,7 @@ class OrderExecuted(OrderFields):
     terms: tuple[Any, ...] = ()
     fee: int = 0
     link: tuple[Any, ...] = ()
+    echo: bytes = b""
 
 
 @named_tuple
@@ -54,6 +55,7 @@ class OrderCanceled(OrderFields):
     terms: tuple[Any, ...] = ()
     link: tuple[Any, ...] = ()
     memo: bytes = b""
+    echo: bytes = b""
 
 
 @named_tuple
@@ -64,6 +66,7 @@ class OrderReplaced(OrderFields):
     memo: bytes = b""
     terms: tuple[Any, ...] = ()
     link: tuple[Any, ...] = ()
+    echo: bytes = b""
 
 
 @named_tuple
@@ -94,6 +97,7 @@ class OrderReduced(OrderFields):
     terms: tuple[Any, ...] = ()
     link: tuple[Any, ...] = ()
     reason: int = 0
+    echo: bytes = b""
 
 
 @named_tuple
@@ -104,6 +108,7 @@ class OrderModified(OrderFields):
     canceled_qty: int
     terms: tuple[Any, ...] = ()
     link: tuple[Any, ...] = ()
+    echo: bytes = b""
 
 
 class CancelRejected(NamedTuple):
@@ -130,6 +135,7 @@ class OrderTriggered(OrderFields):
 
     terms: tuple[Any, ...] = ()
     link: tuple[Any, ...] = ()
+    echo: bytes = b""
 
 
 @named_tuple
@@ -140,6 +146,7 @@ class OrderRestated(OrderFields):
     shown_qty: int
     terms: tuple[Any, ...] = ()
     link: tuple[Any, ...] = ()
+    echo: bytes = b""
 
 
 class AdjustmentCause(IntEnum):
@@ -161,6 +168,7 @@ class OrderAdjusted(OrderFields):
     cause: int
     terms: tuple[Any, ...] = ()
     link: tuple[Any, ...] = ()
+    echo: bytes = b""
 
 
 class OrdersCanceled(NamedTuple):

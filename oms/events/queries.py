@@ -19,6 +19,7 @@ class OrderStatusReported(OrderFields):
     terms: tuple[Any, ...] = ()
     link: tuple[Any, ...] = ()
     is_waiting_stop_loss: int = 0
+    echo: bytes = b""
 
 
 @named_tuple
@@ -36,6 +37,7 @@ class OrderListed(OrderFields):
     terms: tuple[Any, ...] = ()
     link: tuple[Any, ...] = ()
     is_waiting_stop_loss: int = 0
+    echo: bytes = b""
 
 
 class InstrumentsListed(NamedTuple):

@@ -117,6 +117,7 @@ class OrderExecutedAway(OrderFields):
     fill_number: int = 0
     is_correction: bool = False
     days_before: int = 0
+    echo: bytes = b""
 
 
 @named_tuple
@@ -129,3 +130,4 @@ class CancelPending(OrderFields):
     reason: int
     terms: tuple[Any, ...] = ()
     link: tuple[Any, ...] = ()
+    echo: bytes = b""

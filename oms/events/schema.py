@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from types import UnionType
 from typing import Any, Final, TypedDict, get_args, get_origin, get_type_hints
 
-from replicated_exchange.oms.attribution import attribution_of
+from replicated_exchange.oms.attribution import attribution_of, further_fields
 from replicated_exchange.oms.events import Event, EventKind, OrderAccepted, OrderRejected
 from replicated_exchange.oms.events.table import EVENT_TYPES, Category, EventType, decode
 from replicated_exchange.oms.linked_orders import Link
@@ -45,6 +45,7 @@ _ATTRIBUTION: Final = {
     "parties": {"type": "array", "items": {"type": "object", "properties": _PARTY}},
     "origination": _PLAIN_TYPES[int],
     "attributes": {"type": "array", "items": _PLAIN_TYPES[int]},
+    "fix_fields": {"type": "object", "additionalProperties": _PLAIN_TYPES[str]},
     "source": {"type": "object", "properties": dict.fromkeys(Source._fields, _PLAIN_TYPES[str])},
 }
 """The fields that are made of the memo of a new order. Empty ones are left out."""
@@ -71,6 +72,8 @@ def as_json(event: Event) -> dict[str, Any]:
         raise ValueError(f"{row.name} is secret, and has no form in JSON")
     fields = dict(record._asdict())
     del fields["kind"]
+    if fields.get("echo") == b"":
+        del fields["echo"]
     if isinstance(terms := fields.get("terms"), tuple | list):
         named = zip(Terms._fields, terms, strict=False)
         fields["terms"] = {name: value for name, value in named if value}
@@ -80,7 +83,7 @@ def as_json(event: Event) -> dict[str, Any]:
     if isinstance(record, OrderAccepted | OrderRejected):
         found = attribution_of(record.memo)
         parties = [_plain_fields(party._asdict()) for party in found.parties]
-        stated = found._asdict() | {"parties": parties}
+        stated = found._asdict() | {"parties": parties, "fix_fields": further_fields(record.memo)}
         fields |= {name: value for name, value in stated.items() if value}
         if (source := source_of(record.memo)) is not None:
             fields["source"] = source._asdict()
@@ -130,7 +133,7 @@ def schema_of(row: EventType) -> EventSchema:
         "x-category": str(row.category),
         "type": "object",
         "properties": properties | (_ATTRIBUTION if row.kind in _ATTRIBUTED else {}),
-        "required": [name for name in properties if name != "link"],
+        "required": [name for name in properties if name not in ("link", "echo")],
     }
 
 

@@ -313,10 +313,9 @@ def _bust_order(state: ExchangeState, side: ExecutedSide) -> Event:
     shares, which are not reopened."""
     order = state.sessions[side.owner].known_order(side.order_id)
     if order is None:
-        return _execution_busted(state, side, _without_trade(state, side))
+        return _execution_busted(state, side, _without_trade(state, side), b"")
     order.record_bust(side.last_qty, side.last_price)
-    now = wire.read(OrderFields, reports.order_event(_EXECUTION_BUSTED, order))
-    busted = _execution_busted(state, side, now)
+    busted = _execution_busted(state, side, reports.order_fields(order), order.echo)
     state.venue_fills.note_order(busted)
     return reports.with_lasting_terms(busted, order, state.rules)
 
@@ -334,7 +333,9 @@ def event_start(
     )  # fmt: skip
 
 
-def _execution_busted(state: ExchangeState, side: ExecutedSide, order: OrderFields) -> Event:
+def _execution_busted(
+    state: ExchangeState, side: ExecutedSide, order: OrderFields, echo: bytes
+) -> Event:
     busted = ExecutionBusted(
         *event_start(EventKind.EXECUTION_BUSTED, order),
         last_qty=side.last_qty,
@@ -342,6 +343,7 @@ def _execution_busted(state: ExchangeState, side: ExecutedSide, order: OrderFiel
         match_number=side.match_number,
         execution_seq=side.event_seq,
         days_before=int(is_before_the_session(state, side.match_number)),
+        echo=echo,
     )
     return wire.trimmed(busted)
 

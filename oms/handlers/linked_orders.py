@@ -7,6 +7,7 @@ from typing import Final
 
 from replicated_exchange.matching.types import LIMIT
 from replicated_exchange.oms import wire
+from replicated_exchange.oms.attribution import echo_of
 from replicated_exchange.oms.commands import (
     CancelList,
     CommandKind,
@@ -96,7 +97,8 @@ def enter_linked_orders(
         rejections = _rejected_in(state, session, legs, links, refusal)
         return events + _naming(state, failed, refusal, rejections)
     state.last_order_reference_number += len(orders)
-    for order in orders:
+    for order, leg in zip(orders, legs, strict=True):
+        order.echo = echo_of(leg.memo, state.rules)
         session.names.bind(order.cl_ord_id, order)
     others = [(order, leg.memo) for order, leg in zip(orders[1:], legs[1:], strict=True)]
     trading = SpecialTrading(state, state.listings[legs[0].symbol])

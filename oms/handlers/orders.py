@@ -10,7 +10,9 @@ from typing import Final
 
 from replicated_exchange.matching.types import BUY, MARKET, PEGGED, SELL, Executed
 from replicated_exchange.oms import wire
+from replicated_exchange.oms.attribution import echo_of
 from replicated_exchange.oms.commands import (
+    SAME_SIDE,
     CancelOrder,
     CancelOrders,
     FullCancelOrder,
@@ -117,6 +119,8 @@ def enter_order(state: ExchangeState, command: FullEnterOrder) -> list[Event]:
     )
     if memo is not None and memo[:1] == AUTO_ROUTED_MARK:
         order.group_id = AUTO_ROUTED_GROUP
+    elif memo is not None:
+        order.echo = echo_of(memo, state.rules)
     refusal, is_special = None, False
     if terms is None and is_plain_order(listing, account, side, order_type, tif, quantity, price):
         if mandate.guard is not None:
@@ -278,8 +282,10 @@ def _refusal_of_cancel(
 ) -> Refusal | None:
     """Reject a cancel whose other fields contradict the order that it names."""
     is_other = command.order_id and command.order_id != str(order.order_id)
-    if command.symbol != order.symbol or command.side != order.side or is_other:
-        return mismatch(order, symbol=command.symbol, side=command.side, order_id=command.order_id)
+    is_unstated = command.side == SAME_SIDE and state.rules.cancel_may_omit_side
+    side = order.side if is_unstated else command.side
+    if command.symbol != order.symbol or side != order.side or is_other:
+        return mismatch(order, symbol=command.symbol, side=side, order_id=command.order_id)
     if command.account in ("", order.account):
         return None
     # A session with one account is free to send any Account(1) in a cancel.

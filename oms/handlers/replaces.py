@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from replicated_exchange.matching.types import PEGGED
+from replicated_exchange.oms.attribution import echo_of
 from replicated_exchange.oms.commands import (
     SAME_TIME_IN_FORCE,
     FullReplaceOrder,
@@ -129,7 +130,9 @@ def _replace(state: ExchangeState, command: FullReplaceOrder) -> list[Event]:
             time_in_force=tif,
             order_id=command.order_id,
         )
+    echo = echo_of(command.memo, state.rules, order.echo)
     if refusal is None and 0 < quantity <= order.cum_qty:
+        order.echo = echo
         if not state.rules.replace_can_fill:
             return cancel_open_order(state, order, int(CancelReason.USER), cl_ord_id)
         trading = SpecialTrading(state, state.listings[order.symbol])
@@ -139,6 +142,7 @@ def _replace(state: ExchangeState, command: FullReplaceOrder) -> list[Event]:
     refusal = refusal or refusal_of_replace(state, order, quantity, price, terms, kind)
     if refusal is not None:
         return change_refused(state, command, _REPLACE, refusal)
+    order.echo = echo
     return replace_open_order(state, order, cl_ord_id, quantity, price, terms, kind=kind)
 
 
@@ -285,7 +289,7 @@ def replace_open_order(
     session.names.rename(order, cl_ord_id, number_key)
     replaced = reports.order_replaced(order, leaves_qty, orig_cl_ord_id)
     if memo is not None:
-        replaced += (memo,)
+        replaced = reports.with_field(replaced, "memo", memo)
     if executions is None:  # it kept its priority
         return [replaced, reports.book_reduced(order, stock_locate, canceled_qty)]
     state.last_order_reference_number = new_number

@@ -61,7 +61,7 @@ def problem_of_price(state: ExchangeState, child: Child | FilledChild, price: in
 
 def note_order(state: ExchangeState, order: Order) -> None:
     if state.venue_fills.children:
-        state.venue_fills.note_order(reports.order_event(0, order))
+        state.venue_fills.note_order(reports.order_fields(order))
 
 
 def follow_resting_orders(state: ExchangeState) -> None:
@@ -78,7 +78,7 @@ def _order_now(state: ExchangeState, order_id: int) -> tuple[Order | None, Order
     order = state.sessions[noted.owner].known_order(order_id)
     if order is None:
         return None, as_forgotten(noted)
-    return order, OrderFields(*reports.order_event(0, order))
+    return order, reports.order_fields(order)
 
 
 def _side(order: OrderFields, fill: Fill, quantity: int, price: int) -> ExecutedSide:
@@ -129,7 +129,7 @@ def correct_fill(state: ExchangeState, fill: Fill, quantity: int, price: int) ->
     after = with_more_executed(without, quantity, price)
     terms, link, *_ = *(reports.terms_and_link(order) if order else ()), (), ()
     days_before = int(is_before_the_session(state, fill.number))
-    # Both events always have all their optional fields.
+    # Both events always have all their optional fields before the echo.
     voided = ExecutionBusted(
         *event_start(EventKind.EXECUTION_BUSTED, without),
         last_qty=old.last_qty,
@@ -146,7 +146,7 @@ def correct_fill(state: ExchangeState, fill: Fill, quantity: int, price: int) ->
         is_corrected=quantity > 0,
         adjustments=_adjustments(bookings),
     )
-    events: list[Event] = [voided]
+    events = [wire.up_to(voided, "adjustments")]
     if quantity:
         corrected = OrderExecutedAway(
             *event_start(EventKind.ORDER_EXECUTED_AWAY, after),
@@ -164,8 +164,10 @@ def correct_fill(state: ExchangeState, fill: Fill, quantity: int, price: int) ->
             is_correction=True,
             days_before=days_before,
         )
-        events.append(corrected)
+        events.append(wire.up_to(corrected, "days_before"))
         fill.execution_seq, fills.is_unnumbered = 0, True
+    if order is not None and order.echo:
+        events = [reports.with_field(event, "echo", order.echo) for event in events]
     fills.note_order(after)
     if order is not None:
         order.quantity, order.ord_status = after.quantity, after.ord_status

@@ -43,9 +43,9 @@ INSTRUMENTS: Query[answers.Instruments, int] = Query(
 IDENTIFIERS: Query[answers.Identifiers, int] = Query(
     "identifiers", Where.EACH_PAGED, row(identifiers=distinct)
 )
-INSTRUMENT_NAMES: Query[tuple[str, int, Sequence[tuple[str, str]]], str, int] = Query(
-    "instrument_names", Where.CHOSEN
-)
+ValuesOfInstruments: TypeAlias = Query[tuple[str, int, Sequence[tuple[str, str]]], str, int]
+INSTRUMENT_NAMES: ValuesOfInstruments = Query("instrument_names", Where.CHOSEN)
+INSTRUMENT_ISINS: ValuesOfInstruments = Query("instrument_isins", Where.CHOSEN)
 LISTINGS: Query[answers.Rows, int] = Query("listings", Where.CHOSEN)
 NAMED_LISTINGS: Query[answers.Rows, *Names] = Query("named_listings", Where.CHOSEN)
 LIVE_INSTRUMENTS: Query[Sequence[str], *Names] = Query("live_instruments", Where.CHOSEN)

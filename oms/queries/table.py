@@ -128,6 +128,7 @@ QUERIES: Final[dict[str, Callable[..., Any]]] = dict(
         catalog.LOST_HISTORY.answered_by(loss_facts),
         catalog.CURRENCY.answered_by(currency_on),
         catalog.INSTRUMENT_NAMES.answered_by(instrument_names.names_page),
+        catalog.INSTRUMENT_ISINS.answered_by(instrument_names.isins_page),
         catalog.CONFIGURATION.answered_by(configuration_of_rules_5),
         catalog.OUTLINE.answered_by(outline_to_send),
         catalog.NAMED_ACCOUNTS.answered_by(named_accounts),

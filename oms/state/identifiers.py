@@ -16,23 +16,23 @@ ROWS_PER_PAGE: Final = 500
 class Identifiers:
     """A value holds from its date until the next date of the same field. Dates are YYYYMMDD."""
 
-    __slots__ = ("_values", "names_checksum")
+    __slots__ = ("_values", "checksums")
 
     def __init__(self, rows: Iterable[Sequence[Any]] = ()) -> None:
         """Start empty, or with rows of (scope, name, field, date, value). Of two rows that differ
         only in the value, the later one counts."""
         self._values: dict[tuple[str, str, str], dict[int, str]] = {}
-        self.names_checksum = 0
-        """Equal for equal names of instruments. It follows from the rows, so no snapshot has it."""
+        self.checksums = {"name": 0, "isin": 0}
+        """Equal for equal values of a field. They follow from the rows, so no snapshot has them."""
         for row in rows:
             self.set(*row)
 
     def set(self, scope: str, name: str, field: str, date: int, value: str) -> None:
         values = self._values.setdefault((scope, name, field), {})
-        if field == "name":
+        if field in self.checksums:
             for each in (values[date], value) if date in values else (value,):
                 digest = sha256(ascii((name, date, each)).encode()).digest()
-                self.names_checksum ^= int.from_bytes(digest[:8])
+                self.checksums[field] ^= int.from_bytes(digest[:8])
         values[date] = value
 
     def dates(self, scope: str, name: str, field: str) -> list[int]:

@@ -103,7 +103,7 @@ class Order(BookOrder):
     cum_qty + leaves_qty == quantity. `group_id` is a filter for mass cancels (0: none).
     `number_key` belongs to oms.state.names and `record` to the compiled core. `position` is None
     without a ledger. Otherwise it holds `held_qty` shares at `held_price` for the order, which
-    equals the leaves once the order rests or waits.
+    equals the leaves once the order rests or waits. No rule reads `echo` (oms/attribution.py).
     """
 
     __slots__ = (
@@ -111,6 +111,7 @@ class Order(BookOrder):
         "cl_ord_id",
         "cum_qty",
         "cum_value",
+        "echo",
         "group_id",
         "held_price",
         "held_qty",
@@ -160,6 +161,7 @@ class Order(BookOrder):
         self.position: Position | None = None
         self.cum_qty = self.cum_value = self.held_qty = self.held_price = 0
         self.group_id = self.number_key = 0
+        self.echo = b""
 
     def special_values(self) -> tuple[Any, ...]:
         """The extra snapshot values of a SpecialOrder."""
@@ -482,6 +484,7 @@ def make_special(order: Order, fields: Sequence[Any], firm: str) -> SpecialOrder
         *identity, order.side, order.order_type, order.time_in_force, order.quantity, order.price
     )
     special.order_reference_number, special.group_id = order.order_reference_number, order.group_id
+    special.echo = order.echo
     terms = as_terms(fields)
     special.set_special_values((terms, order.price, 0, terms.stop_price, False), firm)
     return special

@@ -18,7 +18,6 @@ from replicated_exchange.oms import wire
 from replicated_exchange.oms.commands.numbered_orders import EnterNumberedOrder
 from replicated_exchange.oms.commands.orders import CancelOrder, EnterOrder, ReplaceOrder
 from replicated_exchange.oms.events import (
-    BEFORE_TERMS,
     AuctionCollarSet,
     CancelRejected,
     CancelRejectedResponseTo,
@@ -26,10 +25,8 @@ from replicated_exchange.oms.events import (
     EventKind,
     InstrumentAdded,
     Liquidity,
-    OrderCanceled,
     OrderExecutedAway,
     OrderFields,
-    OrderReplaced,
     OrdStatus,
     SystemEvent,
     SystemEventCode,
@@ -61,11 +58,7 @@ _OWNER: Final = OrderFields._fields.index("owner")
 _CL_ORD_ID: Final = OrderFields._fields.index("cl_ord_id")
 """A CancelRejected has these two in the same places."""
 _PRICE: Final = OrderFields._fields.index("price")
-_BEFORE_MEMO: Final[dict[int, int]] = {
-    EventKind.ORDER_CANCELED: OrderCanceled._fields.index("memo"),
-    EventKind.ORDER_REPLACED: OrderReplaced._fields.index("memo"),
-    EventKind.CANCEL_REJECTED: CancelRejected._fields.index("memo"),
-}
+_ANSWERS_TO_CHANGES: Final = frozenset((_CANCELED, _REPLACED, int(EventKind.CANCEL_REJECTED)))
 
 
 def _order_state(kind: int, order: Order, leaves_qty: int) -> Event:
@@ -142,7 +135,7 @@ def order_executed(
 ) -> Event:
     """OrderExecuted of one side, after Order.record_execution."""
     # Written out: unpacking _order_state into a longer tuple would build it twice.
-    return (
+    event = (
         _EXECUTED,
         order.owner,
         order.cl_ord_id,
@@ -164,6 +157,7 @@ def order_executed(
         match_number,
         liquidity,
     )
+    return with_field(event, "echo", order.echo) if order.echo else event
 
 
 def order_executed_away(
@@ -173,7 +167,7 @@ def order_executed_away(
     terms, link, *_ = *terms_and_link(order), (), ()
     trade = quantity, price, 0, int(Liquidity.REMOVED), terms, fee
     where = child.venue, child.child_id, exec_id
-    event = (*order_event(EventKind.ORDER_EXECUTED_AWAY, order), *trade, *where, link, fill_number)
+    event = order_event(EventKind.ORDER_EXECUTED_AWAY, order, *trade, *where, link, fill_number)
     return wire.trimmed(wire.read(OrderExecutedAway, event))
 
 
@@ -181,7 +175,7 @@ def order_canceled(
     order: Order, canceled_qty: int, reason: int, request: str | None = None
 ) -> Event:
     """OrderCanceled, after Order.record_cancel. `request` is the ClOrdID of a cancel request."""
-    return (
+    event = (
         _CANCELED,
         order.owner,
         order.cl_ord_id if request is None else request,
@@ -202,6 +196,7 @@ def order_canceled(
         canceled_qty,
         reason,
     )
+    return with_field(event, "echo", order.echo) if order.echo else event
 
 
 def order_replaced(
@@ -210,59 +205,68 @@ def order_replaced(
     """OrderReplaced: the order after the replace and before its executions. `limit` is the client's
     limit if it differs from the working price, as for a pegged order."""
     event = (*_order_state(_REPLACED, order, leaves_qty), orig_cl_ord_id)
-    return event if limit is None else (*event[:_PRICE], limit, *event[_PRICE + 1 :])
+    if limit is not None:
+        event = with_field(event, "price", limit)
+    return with_field(event, "echo", order.echo) if order.echo else event
 
 
-def order_event(kind: int, order: Order) -> Event:
-    """An event that has only the current state of an order."""
-    return _order_state(int(kind), order, order.leaves_qty)
+def order_fields(order: Order) -> OrderFields:
+    """The current state of an order, without a kind."""
+    return OrderFields(*_order_state(0, order, order.leaves_qty))
+
+
+def order_event(kind: int, order: Order, *further: object) -> Event:
+    """An event with the current state of an order, the fields that follow it, and its echo."""
+    event = (*_order_state(int(kind), order, order.leaves_qty), *further)
+    return with_field(event, "echo", order.echo) if order.echo else event
 
 
 def order_reduced(
     order: Order, canceled_qty: int, *, reason: int = 0, kind: int = EventKind.ORDER_REDUCED
 ) -> Event:
     """OrderReduced, or an OrderModified, which starts with the same fields and has no reason."""
-    event = (*order_event(kind, order), canceled_qty)
-    prevented = terms = link = ()
-    return (*event, prevented, terms, link, reason) if reason else event
+    event = order_event(kind, order, canceled_qty)
+    return with_field(event, "reason", reason) if reason else event
 
 
 def order_restated(order: Order) -> Event:
-    return (*_order_state(_RESTATED, order, order.leaves_qty), order.shown_qty)
+    return order_event(_RESTATED, order, order.shown_qty)
 
 
 def order_adjusted(order: Order, cause: int, *, has_new_terms: bool = False) -> Event:
-    event = (*order_event(EventKind.ORDER_ADJUSTED, order), int(cause))
-    return (*event, *terms_and_link(order)) if has_new_terms else event
+    terms = terms_and_link(order) if has_new_terms else ()
+    return order_event(EventKind.ORDER_ADJUSTED, order, int(cause), *terms)
 
 
 def order_delayed(order: Order, *, release_ns: int, is_batched: bool) -> Event:
-    return (*order_event(EventKind.ORDER_DELAYED, order), release_ns, is_batched)
+    return order_event(EventKind.ORDER_DELAYED, order, release_ns, is_batched)
 
 
 def order_released(
     order: Order, *, arrived_ns: int, release_ns: int, firm: str, is_marketable: bool
 ) -> Event:
-    event = order_event(EventKind.ORDER_RELEASED, order)
-    return (*event, arrived_ns, release_ns, firm, is_marketable)
+    return order_event(EventKind.ORDER_RELEASED, order, arrived_ns, release_ns, firm, is_marketable)
 
 
 def cancel_pending(order: Order, request: str, reason: int) -> Event:
-    return (*order_event(EventKind.CANCEL_PENDING, order), request, reason)
+    return order_event(EventKind.CANCEL_PENDING, order, request, reason, *terms_and_link(order))
 
 
 def order_rejected(order: Order, refusal: Refusal) -> Event:
-    """OrderRejected with the state of an order that exists, and that the request has named."""
-    return (*order_event(EventKind.ORDER_REJECTED, order), *reason_fields(refusal))
+    """OrderRejected with the state of an order that exists, and that the request has named. Its
+    memo is the echo of that order."""
+    state = _order_state(int(EventKind.ORDER_REJECTED), order, order.leaves_qty)
+    event = (*state, *reason_fields(refusal))
+    return with_field(event, "memo", order.echo) if order.echo else event
 
 
 def order_status_reported(order: Order) -> Event:
-    return (*order_event(EventKind.ORDER_STATUS_REPORTED, order), *_end_of_status(order))
+    return order_event(EventKind.ORDER_STATUS_REPORTED, order, *_end_of_status(order))
 
 
 def order_listed(order: Order, request_id: str, *, total: int, remaining: int) -> Event:
-    event = order_event(EventKind.ORDER_LISTED, order)
-    return (*event, request_id, total, remaining, *_end_of_status(order))
+    page = request_id, total, remaining
+    return order_event(EventKind.ORDER_LISTED, order, *page, *_end_of_status(order))
 
 
 def order_listed_to(
@@ -368,29 +372,41 @@ def reason_fields(refusal: Refusal) -> tuple[int, int | str, int | str]:
     return int(reason), found, limit
 
 
+def with_field(event: Event, name: str, value: object) -> Event:
+    """Set a field of an event. The optional fields before it get their defaults."""
+    place, defaults = _layout(event[0], name)
+    return (*event[:place], *defaults[len(event) :], value, *event[place + 1 :])
+
+
+@cache
+def _layout(kind: int, name: str) -> tuple[int, tuple[Any, ...]]:
+    """The place of a field, and the defaults of all fields before it."""
+    event_class = EVENT_TYPES[kind].tuple_class
+    place = event_class._fields.index(name)
+    return place, tuple(map(event_class._field_defaults.get, event_class._fields[:place]))
+
+
 def with_memo(events: list[Event], request: CancelOrder | ReplaceOrder, memo: bytes) -> list[Event]:
     """Put the memo of a cancel or a replace into its answer."""
     asked_by = request.session, request.cl_ord_id
     for at, event in enumerate(events if memo else ()):
-        if event[0] in _BEFORE_MEMO and (event[_OWNER], event[_CL_ORD_ID]) == asked_by:
-            place = _BEFORE_MEMO[event[0]]
-            empty = ((),) * (place - len(event))
-            events[at] = (*event[:place], *empty, memo, *event[place + 1 :])
+        if event[0] in _ANSWERS_TO_CHANGES and (event[_OWNER], event[_CL_ORD_ID]) == asked_by:
+            events[at] = with_field(event, "memo", memo)
             break
     return events
 
 
-def with_prevented(event: Event, prevented: tuple[int, ...]) -> Event:
-    """Append the field `prevented` to an OrderCanceled or OrderReduced without optional fields."""
-    return (*event, prevented)
-
-
 def with_end(event: Event, order: Order, memo: bytes | None) -> Event:
-    """Append the memo of a numbered request (None for other requests) and the order's terms, if it
-    has any."""
+    """Give an OrderAccepted or an OrderReplaced the memo of its request, unless that is None, and
+    the order's terms and link, if it has any."""
     if isinstance(order, SpecialOrder):
-        return (*event, memo or b"", *terms_and_link(order))
-    return event if memo is None else (*event, memo)
+        end = (memo or b"", *terms_and_link(order))
+    elif memo is None:
+        return event
+    else:
+        end = (memo,)
+    place, _ = _layout(event[0], "memo")
+    return (*event[:place], *end, *event[place + len(end) :])
 
 
 def with_lasting_terms(event: Event, order: Order, rules: Rules) -> Event:
@@ -404,36 +420,19 @@ def with_lasting_terms(event: Event, order: Order, rules: Rules) -> Event:
 
 def with_link(event: Event, link: Link, terms: Terms) -> Event:
     """Complete an event of a linked order."""
-    defaults, of_terms, of_link = _linked_layout(event[0])
-    fields = [*event, *defaults[len(event) :]]
-    fields[of_terms], fields[of_link] = tuple(terms), tuple(link)
-    return tuple(fields)
-
-
-@cache
-def _linked_layout(kind: int) -> tuple[tuple[Any, ...], int, int]:
-    """The defaults of an event's fields up to `link`, and the places of `terms` and `link`."""
-    event = EVENT_TYPES[kind].tuple_class
-    of_terms, of_link = event._fields.index("terms"), event._fields.index("link")
-    return tuple(map(event._field_defaults.get, event._fields[: of_link + 1])), of_terms, of_link
+    return with_field(with_field(event, "link", tuple(link)), "terms", tuple(terms))
 
 
 def with_terms(event: Event, terms: Terms) -> Event:
-    """Append these terms if every report must carry them."""
+    """Add these terms if every report must carry them."""
     if not (terms.stop_price or terms.expire_time_ns or terms.in_midpoint_book):
         return event
-    fillings = BEFORE_TERMS[event[0]]
-    place = len(fillings)
-    return (*event[:place], *fillings[len(event) :], tuple(terms), *event[place + 1 :])
+    return with_field(event, "terms", tuple(terms))
 
 
 def with_fee(event: Event, fee: int) -> Event:
-    """Append a fee other than 0 to an OrderExecuted or ExecutionBusted, after its terms."""
-    if not fee:
-        return event
-    fillings = (*BEFORE_TERMS[event[0]], ())
-    place = len(fillings)
-    return (*event[:place], *fillings[len(event) :], fee, *event[place + 1 :])
+    """Add a fee other than 0 to an OrderExecuted or ExecutionBusted."""
+    return with_field(event, "fee", fee) if fee else event
 
 
 def book_added(order: Order, stock_locate: int) -> Event:

@@ -364,7 +364,7 @@ def cancel_later(
         children = []  # or a stream of cancels could keep the account from being liquidated
     kind = EventKind.CHILD_RECALLED
     recalls = (ChildRecalled(kind, OF_THE_ROUTER, each.child_id, each.venue) for each in children)
-    return [(*pending, *reports.terms_and_link(order)), *map(wire.whole, recalls)]
+    return [pending, *map(wire.whole, recalls)]
 
 
 def cancel_rejected(order: Order, request: str, refusal: Refusal) -> Event:

@@ -300,6 +300,7 @@ MAY_ASK: Final = {
     "lost_history": WITH_A_ROLE | {"node"},
     "currency": WITH_A_ROLE | {"node"},
     "instrument_names": WITH_A_ROLE | {"node"},
+    "instrument_isins": WITH_A_ROLE | {"node"},
     "commits": WITH_A_ROLE | {"node"},
     "operators": WITH_A_ROLE | {"node"},
     "losses": WITH_A_ROLE | {"node"},

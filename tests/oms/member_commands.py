@@ -10,6 +10,7 @@ from mixed_commands import MixedCommands
 from plain_commands import MIDDLES, MOST, STEP_NS, TICKS
 
 from replicated_exchange.oms.commands import (
+    SAME_SIDE,
     CancelOrder,
     CancelOrderById,
     ChangeOrder,
@@ -19,6 +20,12 @@ from replicated_exchange.oms.commands import (
 from replicated_exchange.oms.commands import CommandKind as Kind
 from replicated_exchange.oms.state.order_state import Order
 from replicated_exchange.oms.terms import Terms
+
+FIX_FIELDS = (
+    *(b"528=A\x01", b"526=a\x01", b"526=b\x01", b"453=1\x01448=A\x01", b"523=desk\x01"),
+    *(b"9001=" + b"x" * 400 + b"\x01", b"9002=" + b"y" * 590 + b"\x01", b"x\x01", b"77=O"),
+)
+"""The last two are not as a gateway writes them."""
 
 DAY, GTC, GTD = 0, 1, 6
 STOP, STOP_LIMIT = 3, 4
@@ -71,11 +78,14 @@ class MemberCommands(MixedCommands):
             return self._random.choice((0, 5, 105, 1_010, 250_000, MOST + 1))
         return super()._quantity()
 
+    def _memo(self) -> bytes:
+        return b"F" + b"".join(self._random.sample(FIX_FIELDS, self._random.randrange(4)))
+
     def _enter(self) -> tuple:
         command = super()._enter()
         if command[0] == Kind.ENTER_ORDER and self._random.random() < 0.3:
             fields = len(EnterOrder._fields)
-            command = *command[:fields], *(command[fields:] or (None,)), b"F528=A\x01"
+            command = *command[:fields], *(command[fields:] or (None,)), self._memo()
         if self._has("slip") and self._random.random() < 0.2:
             return tuple("NONE" if each in tuple(MIDDLES) else each for each in command)
         return command
@@ -83,7 +93,8 @@ class MemberCommands(MixedCommands):
     def _change(self) -> tuple:
         random, command = self._random, super()._change()
         if command[0] == Kind.CANCEL_ORDER and random.random() < 0.3:
-            return *command[: len(CancelOrder._fields)], "", b"F528=A\x01"
+            asked = CancelOrder(*command[: len(CancelOrder._fields)])
+            return *asked._replace(side=random.choice((asked.side, SAME_SIDE))), "", self._memo()
         if command[0] != Kind.REPLACE_ORDER:
             return command
         asked = ReplaceOrder(*command[: len(ReplaceOrder._fields)])
@@ -94,7 +105,8 @@ class MemberCommands(MixedCommands):
             if random.random() < 0.5:
                 terms = terms._replace(stop_price=self._stop_price(asked.symbol, asked.side))
         elif not terms.expire_time_ns:
-            return command
+            stated = command[len(asked) : len(asked) + 1] or (None,)
+            return (*asked, *stated, "", self._memo()) if random.random() < 0.3 else command
         if terms.expire_time_ns and random.random() < 0.5:
             terms = terms._replace(expire_time_ns=random.choice((0, self._expire_time_ns())))
         return *asked, random.choice((None, tuple(terms), tuple(terms))), "", b""

@@ -78,7 +78,7 @@
     X(Order, leaves_qty) X(Order, level) X(Order, number_key) X(Order, ord_status)                 \
     X(Order, order_id) X(Order, order_reference_number) X(Order, order_type) X(Order, owner)       \
     X(Order, position) X(Order, price) X(Order, quantity) X(Order, record) X(Order, side)          \
-    X(Order, symbol) X(Order, time_in_force)                                                       \
+    X(Order, symbol) X(Order, time_in_force) X(Order, echo)                                        \
     X(OrderPool, _asks) X(OrderPool, _bids) X(OrderPool, _orders)                                  \
     X(OrderSet, _orders) X(MinimumQuantityOrders, _offered) X(MinimumQuantityOrders, _searched)    \
     X(Position, account) X(Position, cost) X(Position, exposure) X(Position, located)              \

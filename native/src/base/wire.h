@@ -2,7 +2,7 @@
  * oms/commands/, oms/events/ and matching/types.py define them. */
 #pragma once
 
-#include <stdint.h>
+#include "common.h"
 
 enum {
     ENTER_ORDER = 1,
@@ -38,7 +38,10 @@ enum {
 /* Number of fields with which every event about an order starts. */
 enum { ORDER_FIELDS = 16 };
 
-enum { BUY = 1, SELL = 2, SELL_SHORT = 5, SELL_SHORT_EXEMPT = 6 };
+/* oms.attribution */
+enum { FIX_MEMO = 'F', LONGEST_FIX_MEMO = 1024 };
+
+enum { BUY = 1, SELL = 2, SELL_SHORT = 5, SELL_SHORT_EXEMPT = 6, SAME_SIDE = 127 };
 enum { MARKET = 1, LIMIT = 2, STOP = 3, STOP_LIMIT = 4, PEGGED = 'P' };
 enum { DAY = 0, GTC = 1, IOC = 3, FOK = 4, GTD = 6, SAME_TIME_IN_FORCE = 127 };
 enum { NEW = 0, PARTIALLY_FILLED = 1, FILLED = 2, CANCELED = 4, REJECTED = 8, EXPIRED = 'C' };

@@ -12,6 +12,7 @@ static void keep_materialized(Store *store, uint32_t slot, PyObject *order)
     RESERVE(store->materialized, store->materialized_room, store->materialized_count + 1);
     record->flags = (uint16_t)((record->flags | MATERIALIZED) & ~(COUNTED | WITH_TERMS));
     record->flags &= (uint16_t)~OF_FURTHER_ACCOUNT;
+    drop_echo(store, slot);
     record->materialized_place = (uint32_t)store->materialized_count;
     store->materialized[store->materialized_count++] = (Materialized){Py_NewRef(order), slot};
     SET_NUMBER(order, Order, record, slot);
@@ -113,6 +114,9 @@ PyObject *materialize(Store *store, uint32_t slot)
     SET_OBJECT(order, Order, account, FIELD(account, Account, account));
     SET_OBJECT(order, Order, symbol, FIELD(book->object, Listing, symbol));
     SET_OBJECT(order, Order, level, level_of(store, record));
+    SET_OBJECT(order, Order, echo,
+               record->flags & WITH_ECHO ? *echo_place(store, slot)
+                                         : Py_GetConstantBorrowed(Py_CONSTANT_EMPTY_BYTES));
     SET_OBJECT(order, Order, _prev, Py_None);
     SET_OBJECT(order, Order, _next, Py_None);
     SET_OBJECT(order, Order, position, position ? position : Py_None);
@@ -272,6 +276,7 @@ typedef struct {
     Record record;
     Special special;
     const Mandate *mandate;
+    PyObject *echo; /* borrowed from the Order */
     uint64_t cum_value;
     bool has_terms;
 } Fields;
@@ -313,7 +318,8 @@ static bool read_fields(const Store *store, uint32_t slot, Fields *fields)
     COPY(record->time_in_force, order, Order, time_in_force);
     COPY(record->status, order, Order, ord_status);
     COPY(fields->cum_value, order, Order, cum_value);
-    return fits && !fields->cum_value == !record->cum_qty &&
+    fields->echo = FIELD(order, Order, echo);
+    return fits && PyBytes_CheckExact(fields->echo) && !fields->cum_value == !record->cum_qty &&
            find_book(store, FIELD(order, Order, symbol), record) &&
            str_is(FIELD(order, Order, cl_ord_id), name_of(&session->names, record->name)) &&
            str_is(FIELD(order, Order, owner), session->name);
@@ -324,6 +330,8 @@ static void write_fields(Store *store, uint32_t slot, const Fields *fields, int 
     *record_at(store, slot) = fields->record;
     record_at(store, slot)->flags = (uint16_t)(flags | (fields->has_terms ? WITH_TERMS : 0));
     set_mandate(store, slot, fields->mandate);
+    if (PyBytes_GET_SIZE(fields->echo) > 0)
+        set_echo(store, slot, Py_NewRef(fields->echo));
     if (fields->cum_value)
         *cum_value_place(store, slot) = fields->cum_value;
     if (fields->has_terms)
@@ -359,8 +367,10 @@ bool make_compact(Store *store, uint32_t slot)
                   !rests_as_a_record(store, order, &fields.record, &fields.special, fields.mandate)
             : NUMBER(order, Order, leaves_qty) != 0 || FIELD(order, Order, level) != Py_None)
         return false;
+    Py_INCREF(fields.echo); /* it outlives the Order */
     drop_materialized(store, slot);
     write_fields(store, slot, &fields, fields.record.flags & ~MATERIALIZED);
+    Py_DECREF(fields.echo);
     return true;
 }
 

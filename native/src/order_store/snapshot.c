@@ -144,8 +144,11 @@ static void write_row(const Store *store, uint32_t slot, Buffer *buffer)
     const Record *order = record_at(store, slot);
     Text name = name_of(&store->sessions[order->session]->names, order->name);
     Text account = order->flags & OF_FURTHER_ACCOUNT ? mandate_at(store, slot)->account : NO_TEXT;
-    uint8_t *at = room_for(buffer, LONGEST_ROW + LONGEST_HEAD + name.size + account.size);
-    at = write_array(at, ROW_FIELDS + (account.size > 0));
+    Text echo = echo_at(store, slot);
+    size_t optional = echo.size > 0 ? 2 : account.size > 0;
+    size_t texts = name.size + account.size + echo.size;
+    uint8_t *at = room_for(buffer, LONGEST_ROW + 2 * LONGEST_HEAD + texts);
+    at = write_array(at, ROW_FIELDS + optional);
     bool fits = true;
     wide place = NUMBER(store->sessions[order->session]->object, Session, place);
     at = write_bin(write_unsigned(at, (uint64_t)place), name);
@@ -170,7 +173,8 @@ static void write_row(const Store *store, uint32_t slot, Buffer *buffer)
     at = write_signed(at, is_held ? (int64_t)held_price_of(store, slot) - order->price : 0);
     at =
         order->flags & WITH_TERMS ? write_special(at, special_at(store, slot)) : write_array(at, 0);
-    written_to(buffer, account.size > 0 ? write_str(at, account) : at);
+    at = optional > 0 ? write_str(at, account) : at;
+    written_to(buffer, optional > 1 ? write_bin(at, echo) : at);
 }
 
 static bool write_object(PyObject *order, PyObject *pack_order, Buffer *buffer)
@@ -220,7 +224,7 @@ PyObject *pack_orders(Store *store, const uint32_t *slots, size_t count, size_t 
 typedef struct {
     Record record;
     Special special;
-    Text bytes, name, account;
+    Text bytes, name, account, echo;
     uint64_t hash, cum_value, leaves_qty;
     int64_t held_price;
     bool fits;
@@ -277,7 +281,7 @@ static bool read_row(const Store *store, Reader *reader, uint64_t last_reference
 {
     Record *order = &row->record;
     size_t fields = read_array(reader);
-    if (fields != ROW_FIELDS && fields != ROW_FIELDS + 1)
+    if (fields < ROW_FIELDS || fields > ROW_FIELDS + 2)
         return false;
     order->session = (uint32_t)read_up_to(reader, UINT32_MAX);
     row->name = read_bin(reader);
@@ -305,6 +309,7 @@ static bool read_row(const Store *store, Reader *reader, uint64_t last_reference
         return false;
     }
     row->account = fields > ROW_FIELDS ? read_str(reader) : NO_TEXT;
+    row->echo = fields > ROW_FIELDS + 1 ? read_bin(reader) : NO_TEXT;
     int side = order->side;
     return !reader->failed && order_id > store->base &&
            order->session < store->session_names.count && store->sessions[order->session]->object &&
@@ -385,6 +390,8 @@ static Loading load_record(Store *store, Row *row, const Destination *to)
     uint32_t slot = new_slot(store);
     *record_at(store, slot) = *order;
     set_mandate(store, slot, mandate);
+    if (row->echo.size > 0)
+        set_echo(store, slot, new_bytes(row->echo.at, row->echo.at + row->echo.size));
     if (row->cum_value)
         *cum_value_place(store, slot) = row->cum_value;
     row->special.held_price = position ? (uint32_t)row->held_price : 0;

@@ -28,6 +28,7 @@ void release(Store *store, uint32_t slot, int flags)
         return;
     if (record->flags & MATERIALIZED)
         drop_materialized(store, slot);
+    drop_echo(store, slot);
     record->after = store->free_slot;
     store->free_slot = slot;
 }

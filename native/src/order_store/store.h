@@ -39,6 +39,7 @@ enum {
     COUNTED = 512,              /* a compact open order whose position holds what is left of it */
     WITH_TERMS = 1024,          /* a compact SpecialOrder, whose `Special` is valid */
     EXPIRES = 2048,             /* an open order that is in Store.expiries */
+    WITH_ECHO = 4096,           /* a compact order that has an echo: see `echo_at` */
     OF_FURTHER_ACCOUNT = 32768, /* not of its session's own account: see `mandate_at` */
 };
 
@@ -93,6 +94,7 @@ typedef struct {
     Links links[CHUNK][SETS];
     int64_t expire_times_ns[CHUNK]; /* valid with EXPIRES, also for a materialized order */
     const Mandate *mandates[CHUNK]; /* valid with OF_FURTHER_ACCOUNT */
+    PyObject *echoes[CHUNK];        /* bytes, valid with WITH_ECHO */
 } Chunk;
 
 typedef struct __attribute__((packed)) {
@@ -190,6 +192,34 @@ static inline const Special *special_at(const Store *store, uint32_t slot)
 static inline Links *links_at(const Store *store, uint32_t slot, int set)
 {
     return &store->chunks[slot >> CHUNK_BITS]->links[slot & (CHUNK - 1)][set];
+}
+
+static inline PyObject **echo_place(const Store *store, uint32_t slot)
+{
+    return &store->chunks[slot >> CHUNK_BITS]->echoes[slot & (CHUNK - 1)];
+}
+
+/* Order.echo, for a compact order. */
+static inline Text echo_at(const Store *store, uint32_t slot)
+{
+    bool has_echo = record_at(store, slot)->flags & WITH_ECHO;
+    return has_echo ? text_of_bytes(*echo_place(store, slot)) : NO_TEXT;
+}
+
+static inline void drop_echo(Store *store, uint32_t slot)
+{
+    Record *order = record_at(store, slot);
+    if (order->flags & WITH_ECHO)
+        Py_DECREF(*echo_place(store, slot));
+    order->flags &= (uint16_t)~WITH_ECHO;
+}
+
+/* It takes the reference to `echo`, which is bytes and not empty. */
+static inline void set_echo(Store *store, uint32_t slot, PyObject *echo)
+{
+    drop_echo(store, slot);
+    *echo_place(store, slot) = echo;
+    record_at(store, slot)->flags |= WITH_ECHO;
 }
 
 /* The mandate of a compact order. */

@@ -1028,6 +1028,8 @@ static int store_clear(Store *self)
             ladder_free(&book->pools[each / 2].sides[each % 2]);
         free(book);
     }
+    for (uint32_t i = 0; i < store.slots_used; i++)
+        drop_echo(&store, FIRST_SLOT + i);
     for (size_t i = 0; i < store.chunk_count; i++)
         free(store.chunks[i]);
     for (size_t i = 0; i < store.retired_count; i++)

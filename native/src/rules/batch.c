@@ -192,11 +192,11 @@ static bool read_bounds(Run *run, PyObject *bounds)
 {
     Py_ssize_t closed_kept, few_orders, few_pegs, few_events;
     int sweeps_plain_orders, counts_for_free, sums_small_trades, notes_self_trades;
-    int has_one_band, one_firm_moves_marks;
-    if (!PyArg_ParseTuple(bounds, "nnnnnpppppp", &closed_kept, &few_orders, &few_pegs, &few_events,
+    int has_one_band, one_firm_moves_marks, orders_keep_their_echo, cancel_may_omit_side;
+    if (!PyArg_ParseTuple(bounds, "nnnnnpppppppp", &closed_kept, &few_orders, &few_pegs, &few_events,
                           &run->most_waiting, &sweeps_plain_orders, &counts_for_free,
                           &sums_small_trades, &notes_self_trades, &has_one_band,
-                          &one_firm_moves_marks))
+                          &one_firm_moves_marks, &orders_keep_their_echo, &cancel_may_omit_side))
         return false;
     if (run->events->numbers || (closed_kept | few_orders | few_pegs | few_events) < 0)
         return PyErr_Format(PyExc_ValueError, "the events have numbers, or a bound is below 0");
@@ -210,6 +210,8 @@ static bool read_bounds(Run *run, PyObject *bounds)
     run->notes_self_trades = notes_self_trades;
     run->has_one_band = has_one_band;
     run->one_firm_moves_marks = one_firm_moves_marks;
+    run->orders_keep_their_echo = orders_keep_their_echo;
+    run->cancel_may_omit_side = cancel_may_omit_side;
     return true;
 }
 

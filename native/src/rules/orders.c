@@ -209,6 +209,7 @@ static uint32_t accept_order(Run *run, const Command *command, const Terms *term
         set_terms(store, slot, terms);
     set_target(store, command->session, use_up(store->sessions[command->session], command), slot);
     set_mandate(store, slot, command->mandate);
+    keep_echo(run, command, slot);
     report_accepted(run->events, store, slot, command->name, memo_of(command));
     return slot;
 }
@@ -350,6 +351,7 @@ static void confirm_replace(Run *run, const Command *command, uint32_t slot)
         set_target(store, command->session, order->name, NAMES_NO_ORDER);
         set_target(store, command->session, entry, slot);
     }
+    keep_echo(run, command, slot);
     report_replaced(run->events, store, slot, name_of_order(store, order), original,
                     memo_of(command));
 }
@@ -527,10 +529,13 @@ static Outcome change_open(Run *run, const Command *command, uint32_t slot)
 {
     const Record *order = record_at(run->store, slot);
     bool states_order = !command->is_numbered && !is_by_id(command);
+    bool omits_side =
+        command->kind == CANCEL_ORDER && command->side == SAME_SIDE && run->cancel_may_omit_side;
+    bool has_its_side = omits_side || command->side == order->side;
     if (!read_market(run->store->books[order->book], &run->market) ||
         !agrees_with_order_id(command, order_id_of(run->store, order)) ||
         (command->account.size > 0 && command->mandate != mandate_at(run->store, slot)) ||
-        (states_order && (command->book != order->book || command->side != order->side)))
+        (states_order && (command->book != order->book || !has_its_side)))
         return LEFT_TO_PYTHON;
     if (is_cancel(command))
         return cancel(run, command, slot);

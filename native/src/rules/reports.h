@@ -39,35 +39,7 @@ static inline Text name_of_order(const Store *store, const Record *order)
     return name_of(&store->sessions[order->session]->names, order->name);
 }
 
-/* reports.with_end. `memo` is NULL unless the request has one. */
-enum { LONGEST_END = LONGEST_HEAD + LONGEST_TERMS };
-
-static inline size_t fields_of_end(const Record *order, const Text *memo)
-{
-    return order->flags & WITH_TERMS ? 2 : memo != NULL;
-}
-
-static inline uint8_t *write_end(uint8_t *at, const Store *store, uint32_t slot, const Text *memo)
-{
-    if (record_at(store, slot)->flags & WITH_TERMS)
-        return write_terms(write_bin(at, memo ? *memo : NO_TEXT), &special_at(store, slot)->terms);
-    return memo ? write_bin(at, *memo) : at;
-}
-
-/* The optional fields of the later reports about an order. */
-enum { LONGEST_TAIL = 8 * LONGEST_HEAD + LONGEST_TERMS };
-
-/* reports.with_lasting_terms: the terms if each report repeats them, or else NULL. */
-static inline const Terms *lasting_terms_of(const Store *store, uint32_t slot)
-{
-    const Terms *terms = &special_at(store, slot)->terms;
-    return are_lasting(terms) ? terms : NULL;
-}
-
-static inline uint8_t *write_lasting(uint8_t *at, const Terms *lasting)
-{
-    return lasting ? write_terms(at, lasting) : write_array(at, 0);
-}
+/* --- optional fields -------------------------------------------------------------------------- */
 
 /* A self-trade that was prevented. */
 typedef struct {
@@ -75,120 +47,187 @@ typedef struct {
     int liquidity, action;
 } Prevented;
 
+/* The optional fields at the end of an event. A compact order has no link and no reason. */
+typedef enum { NO_MORE, THE_MEMO, THE_PREVENTED, THE_TERMS, THE_FEE, THE_LINK, THE_REASON, THE_ECHO } Optional;
+
+/* Their values. Each is absent if it is NULL or 0. */
+typedef struct {
+    const Text *memo;
+    const Prevented *prevented;
+    const Terms *terms;
+    int64_t fee;
+    Text echo;
+} Tail;
+
+static inline bool has_field(const Tail *tail, Optional field)
+{
+    switch (field) {
+    case THE_MEMO: return tail->memo != NULL;
+    case THE_PREVENTED: return tail->prevented != NULL;
+    case THE_TERMS: return tail->terms != NULL;
+    case THE_FEE: return tail->fee != 0;
+    case THE_ECHO: return tail->echo.size > 0;
+    default: return false;
+    }
+}
+
+/* An event ends with the last optional field that it has. */
+[[gnu::always_inline]] static inline size_t fields_of(const Tail *tail, const Optional *layout)
+{
+    size_t count = 0;
+#pragma GCC unroll 6
+    for (size_t place = 0; layout[place] != NO_MORE; place++)
+        count = has_field(tail, layout[place]) ? place + 1 : count;
+    return count;
+}
+
+/* The bytes that the fields need beyond their heads. */
+static inline size_t bytes_of(const Tail *tail)
+{
+    return 4 * LONGEST_HEAD + LONGEST_TERMS + (tail->memo ? tail->memo->size : 0) + tail->echo.size;
+}
+
 static inline uint8_t *write_prevented(uint8_t *at, const Prevented *prevented)
 {
-    if (prevented == NULL)
-        return write_array(at, 0);
     at = write_unsigned(write_unsigned(write_array(at, 4), prevented->quantity), prevented->price);
     at = write_unsigned(at, (uint64_t)prevented->liquidity);
     return write_unsigned(at, (uint64_t)prevented->action);
 }
 
-/* OrderCanceled and OrderReduced go on with `prevented` and `terms`, as far as they have them. */
-static inline size_t fields_of_tail(const Prevented *prevented, const Terms *lasting)
+static inline uint8_t *write_field(uint8_t *at, const Tail *tail, Optional field)
 {
-    return lasting ? 2 : prevented != NULL;
+    switch (field) {
+    case THE_MEMO: return write_bin(at, tail->memo ? *tail->memo : NO_TEXT);
+    case THE_PREVENTED:
+        return tail->prevented ? write_prevented(at, tail->prevented) : write_array(at, 0);
+    case THE_TERMS: return tail->terms ? write_terms(at, tail->terms) : write_array(at, 0);
+    case THE_FEE: return write_signed(at, tail->fee);
+    case THE_REASON: return write_unsigned(at, 0);
+    case THE_ECHO: return write_bin(at, tail->echo);
+    default: return write_array(at, 0);
+    }
 }
 
-static inline uint8_t *write_tail(uint8_t *at, const Prevented *prevented, const Terms *lasting)
+/* Write the first `count` optional fields, and end the event. */
+static inline void end_with(Events *events, uint8_t *at, const Tail *tail, const Optional *layout,
+                            size_t count)
 {
-    if (prevented || lasting)
-        at = write_prevented(at, prevented);
-    return lasting ? write_terms(at, lasting) : at;
+    for (size_t place = 0; place < count; place++)
+        at = write_field(at, tail, layout[place]);
+    end_event(events, at);
 }
 
+/* reports.with_end: an acceptance and a replace always state the terms. */
+static inline const Terms *terms_at(const Store *store, uint32_t slot)
+{
+    return record_at(store, slot)->flags & WITH_TERMS ? &special_place(store, slot)->terms : NULL;
+}
+
+/* What every later report about an order repeats: reports.with_lasting_terms, and the echo. */
+static inline Tail lasting_tail(const Store *store, uint32_t slot)
+{
+    const Terms *terms = &special_at(store, slot)->terms;
+    return (Tail){.terms = are_lasting(terms) ? terms : NULL, .echo = echo_at(store, slot)};
+}
+
+/* --- events ----------------------------------------------------------------------------------- */
+
+/* `memo` is NULL unless the request has one, here and below. */
 static inline void report_accepted(Events *events, const Store *store, uint32_t slot, Text name,
                                    const Text *memo)
 {
-    const Record *order = record_at(store, slot);
-    uint8_t *at =
-        begin_order_event(events, store, ORDER_ACCEPTED, slot, name, order->quantity,
-                          fields_of_end(order, memo), LONGEST_END + (memo ? memo->size : 0));
-    end_event(events, write_end(at, store, slot, memo));
+    static const Optional layout[] = {THE_MEMO, THE_TERMS, NO_MORE};
+    Tail tail = {.memo = memo, .terms = terms_at(store, slot)};
+    size_t count = fields_of(&tail, layout);
+    uint8_t *at = begin_order_event(events, store, ORDER_ACCEPTED, slot, name,
+                                    record_at(store, slot)->quantity, count, bytes_of(&tail));
+    end_with(events, at, &tail, layout, count);
 }
 
 /* The order is not pegged. */
 static inline void report_replaced(Events *events, const Store *store, uint32_t slot, Text name,
                                    Text original, const Text *memo)
 {
-    const Record *order = record_at(store, slot);
-    uint8_t *at = begin_order_event(events, store, ORDER_REPLACED, slot, name, leaves_of(order),
-                                    1 + fields_of_end(order, memo),
-                                    original.size + LONGEST_END + (memo ? memo->size : 0));
-    end_event(events, write_end(write_str(at, original), store, slot, memo));
+    static const Optional layout[] = {THE_MEMO, THE_TERMS, THE_LINK, THE_ECHO, NO_MORE};
+    Tail tail = {.memo = memo, .terms = terms_at(store, slot), .echo = echo_at(store, slot)};
+    size_t count = fields_of(&tail, layout);
+    uint8_t *at = begin_order_event(events, store, ORDER_REPLACED, slot, name,
+                                    leaves_of(record_at(store, slot)), 1 + count,
+                                    original.size + bytes_of(&tail));
+    end_with(events, write_str(at, original), &tail, layout, count);
 }
 
 /* `prevented` may be NULL, here and below. */
 static inline void report_reduced(Events *events, const Store *store, uint32_t slot,
                                   uint32_t canceled_qty, const Prevented *prevented)
 {
+    static const Optional layout[] = {THE_PREVENTED, THE_TERMS, THE_LINK, THE_REASON, THE_ECHO, NO_MORE};
     const Record *order = record_at(store, slot);
-    const Terms *lasting = lasting_terms_of(store, slot);
-    uint8_t *at =
-        begin_order_event(events, store, ORDER_REDUCED, slot, name_of_order(store, order),
-                          leaves_of(order), 1 + fields_of_tail(prevented, lasting), LONGEST_TAIL);
-    end_event(events, write_tail(write_unsigned(at, canceled_qty), prevented, lasting));
+    Tail tail = lasting_tail(store, slot);
+    tail.prevented = prevented;
+    size_t count = fields_of(&tail, layout);
+    uint8_t *at = begin_order_event(events, store, ORDER_REDUCED, slot, name_of_order(store, order),
+                                    leaves_of(order), 1 + count, bytes_of(&tail));
+    end_with(events, write_unsigned(at, canceled_qty), &tail, layout, count);
+}
+
+/* `original` is empty unless a request with the name `name` has canceled the order. */
+static inline void report_end(Events *events, const Store *store, uint32_t slot, Text name,
+                              Text original, int reason, const Tail *tail)
+{
+    static const Optional layout[] = {THE_PREVENTED, THE_TERMS, THE_LINK, THE_MEMO, THE_ECHO, NO_MORE};
+    size_t count = fields_of(tail, layout);
+    uint8_t *at = begin_order_event(events, store, ORDER_CANCELED, slot, name, 0, 3 + count,
+                                    original.size + bytes_of(tail));
+    at = write_unsigned(write_str(at, original), leaves_of(record_at(store, slot)));
+    end_with(events, write_unsigned(at, (uint64_t)reason), tail, layout, count);
 }
 
 static inline void report_canceled(Events *events, const Store *store, uint32_t slot, int reason,
                                    const Prevented *prevented)
 {
-    const Record *order = record_at(store, slot);
-    const Terms *lasting = lasting_terms_of(store, slot);
-    uint8_t *at =
-        begin_order_event(events, store, ORDER_CANCELED, slot, name_of_order(store, order), 0,
-                          3 + fields_of_tail(prevented, lasting), LONGEST_TAIL);
-    at = write_unsigned(write_str(at, NO_TEXT), leaves_of(order));
-    end_event(events, write_tail(write_unsigned(at, (uint64_t)reason), prevented, lasting));
+    Tail tail = lasting_tail(store, slot);
+    tail.prevented = prevented;
+    Text name = name_of_order(store, record_at(store, slot));
+    report_end(events, store, slot, name, NO_TEXT, reason, &tail);
 }
 
-/* OrderCanceled for a request with a name of its own. `prevented`, `terms` and `link` precede a
- * memo. */
+/* OrderCanceled for a request with a name of its own. */
 static inline void report_canceled_by_name(Events *events, const Store *store, uint32_t slot,
                                            Text name, Text memo)
 {
-    const Record *order = record_at(store, slot);
-    const Terms *lasting = lasting_terms_of(store, slot);
-    Text original = name_of_order(store, order);
-    uint8_t *at = begin_order_event(events, store, ORDER_CANCELED, slot, name, 0,
-                                    memo.size ? 7 : 3 + fields_of_tail(NULL, lasting),
-                                    original.size + memo.size + LONGEST_TAIL);
-    at = write_unsigned(write_str(at, original), leaves_of(order));
-    at = write_unsigned(at, CANCELED_BY_USER);
-    if (memo.size > 0)
-        at = write_bin(write_array(write_lasting(write_prevented(at, NULL), lasting), 0), memo);
-    else
-        at = write_tail(at, NULL, lasting);
-    end_event(events, at);
+    Tail tail = lasting_tail(store, slot);
+    tail.memo = memo.size > 0 ? &memo : NULL;
+    Text original = name_of_order(store, record_at(store, slot));
+    report_end(events, store, slot, name, original, CANCELED_BY_USER, &tail);
 }
 
 static inline void report_restated(Events *events, const Store *store, uint32_t slot)
 {
+    static const Optional layout[] = {THE_TERMS, THE_LINK, THE_ECHO, NO_MORE};
     const Record *order = record_at(store, slot);
-    const Terms *lasting = lasting_terms_of(store, slot);
-    uint8_t *at =
-        begin_order_event(events, store, ORDER_RESTATED, slot, name_of_order(store, order),
-                          leaves_of(order), 1 + (lasting != NULL), LONGEST_TAIL);
-    at = write_unsigned(at, special_at(store, slot)->shown_qty);
-    end_event(events, lasting ? write_terms(at, lasting) : at);
+    Tail tail = lasting_tail(store, slot);
+    size_t count = fields_of(&tail, layout);
+    uint8_t *at = begin_order_event(events, store, ORDER_RESTATED, slot, name_of_order(store, order),
+                                    leaves_of(order), 1 + count, bytes_of(&tail));
+    end_with(events, write_unsigned(at, special_at(store, slot)->shown_qty), &tail, layout, count);
 }
 
 static inline void report_executed(Events *events, const Store *store, uint32_t slot,
                                    uint32_t quantity, uint32_t price, uint64_t match_number,
                                    int liquidity, int64_t fee)
 {
+    static const Optional layout[] = {THE_TERMS, THE_FEE, THE_LINK, THE_ECHO, NO_MORE};
     const Record *order = record_at(store, slot);
-    const Terms *lasting = lasting_terms_of(store, slot);
-    uint8_t *at =
-        begin_order_event(events, store, ORDER_EXECUTED, slot, name_of_order(store, order),
-                          leaves_of(order), fee ? 6 : 4 + (lasting != NULL), LONGEST_TAIL);
+    Tail tail = lasting_tail(store, slot);
+    tail.fee = fee;
+    size_t count = fields_of(&tail, layout);
+    uint8_t *at = begin_order_event(events, store, ORDER_EXECUTED, slot, name_of_order(store, order),
+                                    leaves_of(order), 4 + count, bytes_of(&tail));
     at = write_unsigned(at, quantity);
     at = write_unsigned(at, price);
     at = write_unsigned(at, match_number);
-    at = write_unsigned(at, (uint64_t)liquidity);
-    if (lasting || fee)
-        at = write_lasting(at, lasting);
-    end_event(events, fee ? write_signed(at, fee) : at);
+    end_with(events, write_unsigned(at, (uint64_t)liquidity), &tail, layout, count);
 }
 
 /* An event for everybody whose other fields are numbers. */

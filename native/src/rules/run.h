@@ -73,7 +73,7 @@ typedef struct {
     size_t few_orders, few_pegs, few_events; /* oms.state.work.FEW_ORDERS and the others */
     Py_ssize_t most_waiting;                 /* 0: Python queues all commands that must wait */
     bool sweeps_plain_orders, counts_for_free, sums_small_trades, notes_self_trades;
-    bool has_one_band, one_firm_moves_marks;
+    bool has_one_band, one_firm_moves_marks, orders_keep_their_echo, cancel_may_omit_side;
     bool fits;
     int64_t now_ns;
     uint64_t days_before, last_match;
@@ -326,3 +326,8 @@ static inline Outcome settle(Run *run)
     const Market *market = &run->market;
     return market->is_plain && !market->book->sets[SPECIAL_SET].count ? DONE : settle_special(run);
 }
+
+/* --- echoes.c --------------------------------------------------------------------------------- */
+
+/* Give a compact order the echo that it has after this entry or replace. */
+void keep_echo(Run *run, const Command *command, uint32_t slot);

@@ -16,11 +16,12 @@ typedef struct {
     int64_t shown;
 } Ending;
 
-/* Read an oms.linked_orders.Link, and return its `is_held`. */
+/* Read an oms.linked_orders.Link, which may be empty, and return its `is_held`. */
 static bool read_is_held(Reader *reader)
 {
-    if (read_array(reader) != LINK_FIELDS)
-        return fail(reader);
+    size_t fields = read_array(reader);
+    if (fields != LINK_FIELDS)
+        return fields != 0 && fail(reader);
     skip_values(reader, LINK_FIELDS - 1);
     return read_unsigned(reader) != 0;
 }
@@ -32,7 +33,7 @@ static bool read_ending(OrderEvent *event, size_t fields, Ending *ending)
     uint64_t terms[TERMS_FIELDS] = {0};
     ending->memo = fields > 0 ? read_bin(reader) : NO_TEXT;
     size_t count = fields > 1 && !read_nil(reader) ? read_array(reader) : 0;
-    if (fields > 3 || count > TERMS_FIELDS)
+    if (fields > 4 || count > TERMS_FIELDS) /* the fourth is the echo of a replace */
         return false;
     for (size_t i = 0; i < count; i++) {
         bool is_below = i == PEG_OFFSET && reader->at < reader->end && starts_negative(*reader->at);
@@ -299,13 +300,22 @@ static PyObject *means_of(uint64_t reason)
     return means;
 }
 
+/* Whether an OrderReduced has a link, which follows its `prevented` and its terms. */
+static bool is_linked(OrderEvent *event)
+{
+    if (event->more <= 3)
+        return false;
+    skip_values(&event->rest, 1);
+    return read_array(&event->rest) > 0 || event->rest.failed;
+}
+
 /* Monitor._reduced, after self-trade prevention. */
 bool take_reduced(Watch *watch, OrderEvent *event)
 {
     read_unsigned(&event->rest); /* canceled_qty */
     bool was_resting = read_prevented(&event->rest);
     PyObject *means = means_of(CANCELED_AS_SELF_TRADE);
-    if (event->rest.failed || event->more > 3 || !means || find(MEMORY(called), event->order_id))
+    if (event->rest.failed || is_linked(event) || !means || find(MEMORY(called), event->order_id))
         return false;
     PyObject *order = find(MEMORY(orders), event->order_id);
     if (order && was_resting) {

@@ -58,6 +58,7 @@ class Row(NamedTuple):
     held_above: int  # the price at which its position holds it, minus `price`
     special: tuple[Any, ...]  # Order.special_values
     account: str = ""  # only if it is not the session's own
+    echo: bytes = b""
 
 
 class _OfLink(NamedTuple):
@@ -131,7 +132,10 @@ def _row(sessions: dict[str, Session], listings: dict[str, int], order: Order) -
         order.held_price - order.price if is_held else 0,
         order.special_values(),
     )
-    return (*row, order.account) if order.account in session.mandates else row
+    account = order.account if order.account in session.mandates else ""
+    if order.echo:
+        return (*row, account, order.echo)
+    return (*row, account) if account else row
 
 
 def put_in_place(listing: Listing, place: int, order: Order) -> None:
@@ -305,6 +309,7 @@ class OrderLoader:
         order.order_id = order_id
         order.leaves_qty, order.cum_qty, order.cum_value, order.ord_status = row[10:14]
         order.group_id = row.group_id
+        order.echo = row.echo
         if isinstance(order, SpecialOrder):
             terms, *values = msgspec.convert(row.special[:_SPECIAL_FIELDS], _Special)
             assert len(terms) == len(NO_TERMS), f"order {order_id} has {len(terms)} terms"

@@ -287,7 +287,7 @@ class Sweeps(Venues):
             order.record_cancel()
             self.close(order)
             event = reports.order_canceled(order, quantity, int(CancelReason.SELF_TRADE))
-        self.report(reports.with_prevented(event, prevented), order)
+        self.report(reports.with_field(event, "prevented", prevented), order)
 
 
 def needed_qty(order: Order) -> int:
