@@ -213,6 +213,8 @@ def _sweeps(store: Store, plan: _Plan) -> Iterator[_Sweep]:
     yield _Sweep(tables.ORDER_ATTRIBUTES, of_days, no_event)
     no_event = has_none("order_events", "e", "e.event_seq = request_parties.event_seq")
     yield _Sweep(tables.REQUEST_PARTIES, of_days, f"{is_old} AND {no_event}")
+    no_event = has_none("order_events", "e", "e.event_seq = fix_fields.event_seq")
+    yield _Sweep(tables.FIX_FIELDS, of_days, f"{is_old} AND {no_event}")
     following = "SELECT match_number FROM trades WHERE event_seq >= ? ORDER BY 1 LIMIT 1"
     yield _Sweep(
         tables.TRADES,

@@ -165,6 +165,7 @@ ATTRIBUTION: Final = _fields(
     texts="capacity restrictions",
     parties=Form({"type": "array", "items": _object(_PARTY)}),
     attributes=Form({"type": "array", "items": {"type": "integer"}}),
+    fix_fields=Form({"type": "object", "additionalProperties": {"type": "string"}}),
 )
 """Records of new orders have those of these that the client has stated."""
 LINK: Final = _fields(

@@ -15,7 +15,7 @@ from replicated_exchange.cluster.codec import pack
 from replicated_exchange.cluster.reader import ReadBatch
 from replicated_exchange.matching.types import Side
 from replicated_exchange.oms import events
-from replicated_exchange.oms.attribution import attribution_of
+from replicated_exchange.oms.attribution import attribution_of, further_fields
 from replicated_exchange.oms.events import Event, EventKind, Liquidity
 from replicated_exchange.oms.events.codes import ADDING
 from replicated_exchange.oms.events.table import EVENT_TYPES
@@ -265,6 +265,7 @@ def _print(value: Value, event: Event) -> str | None:
 def _attribution(memo: bytes) -> Value:
     found = attribution_of(memo)
     stated = found._asdict() | {"parties": [party._asdict() for party in found.parties]}
+    stated["fix_fields"] = further_fields(memo)
     return {name: value for name, value in stated.items() if value}
 
 

@@ -28,7 +28,7 @@ from replicated_exchange.native.events import NumberedEvents, unpack
 from replicated_exchange.oms import events as e
 from replicated_exchange.oms.accounts.corporate_action_entitlements import CASH_PER_UNIT, ActionKind
 from replicated_exchange.oms.accounts.limits import clamped
-from replicated_exchange.oms.attribution import FIX_MEMO
+from replicated_exchange.oms.attribution import FIX_MEMO, names_a_role
 from replicated_exchange.oms.calendar import Calendar
 from replicated_exchange.oms.events import BookingReason, Event, EventKind, OrdStatus
 from replicated_exchange.oms.events.codes import REMOVING
@@ -53,6 +53,7 @@ from replicated_exchange.posttrade.store.values import (
     attributes_in,
     capacity_and_parties,
     detail,
+    fields_text,
     storable,
     terms_text,
 )
@@ -83,7 +84,7 @@ ANSWERED_BYTES_MAX: Final = 1 << 20
 """The core keeps answers for later writes until their questions have this size."""
 _PACKED_TABLES: Final = (
     *(tables.ORDER_EVENTS, tables.ORDERS, tables.EXECUTIONS, tables.TRADES),
-    *(tables.ORDER_ATTRIBUTES, tables.REQUEST_PARTIES, tables.CANCEL_REJECTS),
+    *(tables.ORDER_ATTRIBUTES, tables.REQUEST_PARTIES, tables.CANCEL_REJECTS, tables.FIX_FIELDS),
 )
 
 
@@ -149,7 +150,7 @@ class _Order:
 class _Question(IntEnum):
     """Question in native/src/records/order_rows.c."""
 
-    FIRM, ORIGIN, ATTRIBUTES, REQUEST_ATTRIBUTES, PARTIES, REJECTED_HOLDER = range(6)
+    FIRM, ORIGIN, ATTRIBUTES, REQUEST_ATTRIBUTES, PARTIES, REJECTED_HOLDER, FIELDS = range(7)
 
 
 @dataclass(slots=True)
@@ -334,6 +335,9 @@ class Mapper:
                 return pack((parties,))
             case _Question.REJECTED_HOLDER:
                 return pack(_safe(*self._holder_of_rejected(name, data.decode())))
+            case _Question.FIELDS:
+                fields = fields_text(data)
+                return pack((fields,) if fields else ())
 
     def _forget_answers(self) -> None:
         """The core keeps each answer, so call this after a change of anything that they show."""
@@ -378,12 +382,12 @@ class Mapper:
         order.reason = event.reason
         if former:  # the event has the client order ID of the request, and not that of the order
             order.cl_ord_id = former
-        self._request_parties(at, event.owner, event.memo)
+        self._request(at, event.owner, event.memo)
 
     def _replaced(self, at: _At, event: e.OrderReplaced) -> None:
         cause = NEW_PRIORITY if event.memo[:1] == _OUCH_REPLACE else ""
         self._restate(at, event, orig_cl_ord_id=storable(event.orig_cl_ord_id), cause=cause)
-        self._request_parties(at, event.owner, event.memo)
+        self._request(at, event.owner, event.memo)
 
     def _reduced(self, at: _At, event: e.OrderReduced) -> None:
         if event.prevented:
@@ -488,14 +492,20 @@ class Mapper:
         capacity, parties = capacity_and_parties(memo)
         return _Origin(gateway, address, user, capacity, parties)
 
+    def _fix_fields(self, at: _At, memo: bytes) -> None:
+        if fields := fields_text(memo):
+            self._add_unchanged(tables.FIX_FIELDS, rows.FixFieldsRow(*at, fields))
+
     def _attributes(self, at: _At, memo: bytes) -> None:
+        self._fix_fields(at, memo)
         if memo[:1] == FIX_MEMO and (found := attributes_in(memo)) is not None:
             restrictions, origination, attributes = found
             row = rows.OrderAttributesRow(*at, restrictions, origination, attributes)
             self._add(tables.ORDER_ATTRIBUTES, row)
 
-    def _request_parties(self, at: _At, session: str, memo: bytes) -> None:
-        if memo[:1] == FIX_MEMO:
+    def _request(self, at: _At, session: str, memo: bytes) -> None:
+        self._fix_fields(at, memo)
+        if memo[:1] == FIX_MEMO and names_a_role(memo):
             _, parties = capacity_and_parties(memo)
             attributes = _attributes_of_request(memo)
             row = rows.RequestPartiesRow(*at, session, parties, attributes)
@@ -576,7 +586,7 @@ class Mapper:
             detail=detail(event.found, event.limit),
         )
         self._add(tables.CANCEL_REJECTS, row)
-        self._request_parties(at, storable(event.owner), event.memo)
+        self._request(at, storable(event.owner), event.memo)
 
     # --- other venues ---
 

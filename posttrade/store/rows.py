@@ -100,6 +100,13 @@ class RequestPartiesRow(NamedTuple):
     attributes: str
 
 
+class FixFieldsRow(NamedTuple):
+    event_seq: int
+    day: int
+    time_ns: int
+    fields: str
+
+
 class CancelRejectRow(NamedTuple):
     event_seq: int
     day: int

@@ -25,7 +25,7 @@ _TEXT_COLUMNS: Final = frozenset(
     account capacity cl_ord_id detail exchange_id firm first_cl_ord_id gateway into_symbol name note
     orig_cl_ord_id parties session source_address symbol terms time_zone bust_reason
     buy_account sell_account field user_name carry subject operator asset content
-    scope setting restrictions attributes venue exec_id
+    scope setting restrictions attributes venue exec_id fields
     """.split()  # noqa: SIM905
 )
 
@@ -192,7 +192,10 @@ CLOSING_PRICES: Final = _table("closing_prices", rows.ClosingPriceRow._fields, "
 REQUEST_PARTIES: Final = _table("request_parties", rows.RequestPartiesRow._fields, "event_seq")
 MOVED_CASH: Final = _table("moved_cash", rows.MovedCashRow._fields, "account event_seq")
 MANDATES: Final = _table("mandates", rows.MandateRow._fields, "session account event_seq")
-OF_NO_VERSION: Final = (GAPS, ZONES, CLOSING_PRICES, REQUEST_PARTIES, MOVED_CASH, MANDATES)
+FIX_FIELDS: Final = _table("fix_fields", rows.FixFieldsRow._fields, "event_seq")
+OF_NO_VERSION: Final = (
+    *(GAPS, ZONES, CLOSING_PRICES, REQUEST_PARTIES, MOVED_CASH, MANDATES, FIX_FIELDS),
+)
 UNKNOWN_STATUS: Final = -1
 """The `ord_status` of an order that has ended in a gap."""
 
@@ -204,7 +207,7 @@ OF_EVENTS: Final = (
     *(ORDER_DAYS, EPOCHS, SESSIONS, MARK_RULES),
     *_OF_VERSION_2,
     *_OF_VERSION_3,
-    *(ROUTES, ALLOCATIONS, GAPS, CLOSING_PRICES, REQUEST_PARTIES, MOVED_CASH, MANDATES),
+    *(ROUTES, ALLOCATIONS, GAPS, CLOSING_PRICES, REQUEST_PARTIES, MOVED_CASH, MANDATES, FIX_FIELDS),
 )
 """The tables whose rows come from events. Each has the column event_seq."""
 TABLES: Final = (STORE, CODES, ZONES, *OF_EVENTS)

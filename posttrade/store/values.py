@@ -6,7 +6,7 @@ import json
 from functools import lru_cache
 from typing import Any, Final
 
-from replicated_exchange.oms.attribution import attribution_of
+from replicated_exchange.oms.attribution import attribution_of, further_fields
 from replicated_exchange.oms.linked_orders import Link
 from replicated_exchange.oms.terms import Terms
 
@@ -64,6 +64,12 @@ def attributes_in(memo: bytes) -> tuple[str, int, str] | None:
     _, restrictions, _, origination, attributes = attribution_of(memo)
     found = restrictions, origination, " ".join(map(str, attributes))
     return found if any(found) else None
+
+
+def fields_text(memo: bytes) -> str:
+    """The further fields of a FIX memo in JSON; "" if it has none."""
+    fields = further_fields(memo)
+    return compact_json(fields) if fields else ""
 
 
 def compact_json(value: object) -> str:

@@ -2,7 +2,8 @@
 
 enum { SOH = 1, MOST_DIGITS = 9, OUCH_CAPACITY_SIZE = 4 };
 enum { PARTY_ID = 448, SOURCE = 447, ROLE = 452, SUB_ID = 523, SUB_ID_TYPE = 803 };
-enum { ATTRIBUTE_VALUE = 2595 };
+enum { CAPACITY = 528, RULE_80A = 47, RESTRICTIONS = 529, ORIGINATION = 1724 };
+enum { ATTRIBUTE_TYPE = 2594, ATTRIBUTE_VALUE = 2595 };
 
 /* False unless the text is a short number. */
 static bool read_number(Text text, uint32_t *number)
@@ -30,6 +31,27 @@ static bool starts_party(uint32_t tag)
 static bool is_of_party(uint32_t tag)
 {
     return starts_party(tag) || tag == SOURCE || tag == ROLE || tag == SUB_ID || tag == SUB_ID_TYPE;
+}
+
+static bool is_of_rest(uint32_t tag)
+{
+    return tag == CAPACITY || tag == RULE_80A || tag == RESTRICTIONS || tag == ORIGINATION ||
+           tag == ATTRIBUTE_TYPE || tag == ATTRIBUTE_VALUE;
+}
+
+/* attribution._OF_NO_RECORD */
+static bool is_of_no_record(uint32_t tag)
+{
+    return tag == 97 || tag == 453 || tag == 802 || tag == 2593;
+}
+
+/* False: the field is unusual. */
+static bool take_further_field(Attribution *found, uint32_t tag, Text value)
+{
+    if (tag == 0 || found->field_count == MOST_FIELDS || !is_printable(value))
+        return false;
+    found->fields[found->field_count++] = (FurtherField){tag, value};
+    return true;
 }
 
 /* With attribution._with_field. False: the field is unusual. */
@@ -81,11 +103,12 @@ static bool take_parties_out(Text memo, Attribution *found)
         Text value = take_until(&left, SOH);
         if (!read_number(take_until(&value, '='), &tag))
             return false;
-        if (tag == ATTRIBUTE_VALUE && is_of_party(last_tag)) /* it depends on the field before */
+        if (tag == ATTRIBUTE_VALUE && !is_of_rest(last_tag)) /* it depends on the field before */
             return false;
-        if (!is_of_party(tag))
+        if (is_of_rest(tag))
             end = store_bytes(end, start, (size_t)(left.at - start));
-        else if (!take_party_field(found, tag, value))
+        else if (is_of_party(tag) ? !take_party_field(found, tag, value)
+                                  : !is_of_no_record(tag) && !take_further_field(found, tag, value))
             return false;
     }
     found->rest = (Text){found->rest_bytes, (size_t)(end - found->rest_bytes)};
@@ -95,11 +118,17 @@ static bool take_parties_out(Text memo, Attribution *found)
 void read_attribution(Text memo, Attribution *found)
 {
     found->rest = memo;
-    found->party_count = 0;
+    found->party_count = found->field_count = 0;
     if (starts_with(memo, OUCH_MEMO)) /* its further bytes differ with each order */
         found->rest.size = Py_MIN(memo.size, (size_t)OUCH_CAPACITY_SIZE);
     found->has_unread_parties = starts_with(memo, FIX_MEMO) &&
                                 (memo.size > LONGEST_FIX_MEMO || !take_parties_out(memo, found));
     if (found->has_unread_parties)
-        found->party_count = 0;
+        found->party_count = found->field_count = 0;
+}
+
+bool names_a_role(Text memo)
+{
+    static const char role[] = "\001452=";
+    return memmem(memo.at, memo.size, role, sizeof role - 1) != NULL;
 }

@@ -12,7 +12,7 @@
 enum { LONGEST_TEXT = 500, ASKED_FIELDS = 5, ARRAY_32 = 0xdd, ARRAY_32_SIZE = 5 };
 enum { LONGEST_FACT = 240, CANCEL_REJECTED_FIELDS = 12 };
 
-typedef enum { FIRM, ORIGIN, ATTRIBUTES, REQUEST_ATTRIBUTES, PARTIES, REJECTED_HOLDER } Question;
+typedef enum { FIRM, ORIGIN, ATTRIBUTES, REQUEST_ATTRIBUTES, PARTIES, REJECTED_HOLDER, FIELDS } Question;
 
 /* In the order of the result of `finish`. */
 typedef enum {
@@ -23,11 +23,12 @@ typedef enum {
     ORDER_ATTRIBUTES,
     REQUEST_PARTIES,
     CANCEL_REJECTS,
+    FIX_FIELDS,
     EARLIER_ORDERS,
     TABLES
 } Table;
 
-static const size_t WIDTHS[TABLES] = {22, 29, 17, 15, 6, 6, 12, 29};
+static const size_t WIDTHS[TABLES] = {22, 29, 17, 15, 6, 6, 12, 4, 29};
 
 /* Packed values in an Output, which may move. */
 typedef struct {
@@ -73,25 +74,27 @@ typedef enum {
     REASON,
     FOUND,
     LIMIT_FIELD,
-    FAILED_ORDER
+    FAILED_ORDER,
+    ECHO
 } Field;
 
 typedef struct {
     size_t required;
-    Field fields[8];
+    Field fields[9];
 } Layout;
 
 static const Layout LAYOUTS[] = {
     [ORDER_ACCEPTED] = {0, {MEMO, TERMS_FIELD, LINK}},
-    [ORDER_EXECUTED] = {4,
-                        {CHANGED_QTY, LAST_PRICE, MATCH_NUMBER, LIQUIDITY, TERMS_FIELD, FEE, LINK}},
-    [ORDER_CANCELED] = {3, {FORMER_NAME, CHANGED_QTY, REASON, PREVENTED, TERMS_FIELD, LINK, MEMO}},
-    [ORDER_REPLACED] = {1, {FORMER_NAME, MEMO, TERMS_FIELD, LINK}},
+    [ORDER_EXECUTED] =
+        {4, {CHANGED_QTY, LAST_PRICE, MATCH_NUMBER, LIQUIDITY, TERMS_FIELD, FEE, LINK, ECHO}},
+    [ORDER_CANCELED] =
+        {3, {FORMER_NAME, CHANGED_QTY, REASON, PREVENTED, TERMS_FIELD, LINK, MEMO, ECHO}},
+    [ORDER_REPLACED] = {1, {FORMER_NAME, MEMO, TERMS_FIELD, LINK, ECHO}},
     [ORDER_REJECTED] = {3, {REASON, FOUND, LIMIT_FIELD, MEMO, TERMS_FIELD, LINK, FAILED_ORDER}},
-    [ORDER_REDUCED] = {1, {CHANGED_QTY, PREVENTED, TERMS_FIELD, LINK, REASON}},
-    [ORDER_TRIGGERED] = {0, {TERMS_FIELD, LINK}},
-    [ORDER_ACTIVATED] = {0, {TERMS_FIELD, LINK}},
-    [ORDER_RESTATED] = {1, {CHANGED_QTY, TERMS_FIELD, LINK}},
+    [ORDER_REDUCED] = {1, {CHANGED_QTY, PREVENTED, TERMS_FIELD, LINK, REASON, ECHO}},
+    [ORDER_TRIGGERED] = {0, {TERMS_FIELD, LINK, ECHO}},
+    [ORDER_ACTIVATED] = {0, {TERMS_FIELD, LINK, ECHO}},
+    [ORDER_RESTATED] = {1, {CHANGED_QTY, TERMS_FIELD, LINK, ECHO}},
 };
 
 /* `state` is the packed fields from `side` to `ord_status`, and `terms` is a packed array. */
@@ -173,6 +176,7 @@ static void read_field(Reader *reader, Field field, OrderEvent *event)
     case FOUND: event->found = read_fact(reader); break;
     case LIMIT_FIELD: event->limit = read_fact(reader); break;
     case FAILED_ORDER: read_str(reader).size ? fail(reader) : 0; break;
+    case ECHO: read_bin(reader); break;
     case END: fail(reader); break;
     }
 }
@@ -353,6 +357,19 @@ static void add_parties(OrderRows *self, Output *row, const Attribution *attribu
     }
 }
 
+/* Mapper._fix_fields */
+static void add_fix_fields(OrderRows *self, const OrderEvent *event, const Attribution *attribution)
+{
+    if (attribution->has_unread_parties) {
+        Text text = ask(self, FIELDS, NO_TEXT, attribution->rest);
+        if (text.size)
+            add_packed(begin_row_of(self, FIX_FIELDS, event), text);
+    } else if (attribution->field_count > 0) {
+        add_fields_text(&self->text, attribution);
+        add_made_text(self, begin_row_of(self, FIX_FIELDS, event));
+    }
+}
+
 static bool is_entry(const OrderEvent *event)
 {
     return event->kind == ORDER_ACCEPTED || event->kind == ORDER_REJECTED;
@@ -367,6 +384,7 @@ static void add_origin(OrderRows *self, Output *head, const OrderEvent *event)
     add_parties(self, head, &attribution);
     if (!starts_with(event->memo, FIX_MEMO))
         return;
+    add_fix_fields(self, event, &attribution);
     Text values = ask(self, ATTRIBUTES, NO_TEXT, attribution.rest);
     if (values.size)
         add_packed(begin_row_of(self, ORDER_ATTRIBUTES, event), values);
@@ -408,13 +426,16 @@ static OrderRow *order_of(OrderRows *self, const OrderEvent *event)
     return &self->orders[*target_of(&self->order_ids, entry)];
 }
 
-/* Mapper._request_parties */
-static void add_request_parties(OrderRows *self, const OrderEvent *event)
+/* Mapper._request */
+static void add_request(OrderRows *self, const OrderEvent *event)
 {
     if (!starts_with(event->memo, FIX_MEMO))
         return;
     Attribution attribution;
     read_attribution(event->memo, &attribution);
+    add_fix_fields(self, event, &attribution);
+    if (!names_a_role(event->memo))
+        return;
     Output *row = begin_row_of(self, REQUEST_PARTIES, event);
     add_text(row, event->session);
     add_parties(self, row, &attribution);
@@ -462,7 +483,7 @@ static void add_order_event(OrderRows *self, const OrderEvent *event)
     order->last_seq = event->seq;
     order->last_ns = self->time_ns;
     if (!is_entry(event))
-        add_request_parties(self, event);
+        add_request(self, event);
 }
 
 /* Mapper._cancel_rejected. False: the event is of another kind, or is left to Python. */
@@ -499,7 +520,7 @@ static bool take_cancel_reject(OrderRows *self, const Events *events, size_t pla
     add_number(row, response_to);
     add_number(row, event.reason);
     add_detail(self, row, &event);
-    add_request_parties(self, &event);
+    add_request(self, &event);
     return true;
 }
 

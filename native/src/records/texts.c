@@ -71,6 +71,40 @@ void add_parties_text(Output *text, const Attribution *attribution)
     add_output(text, LITERAL("]"));
 }
 
+/* A printable text as the content of a JSON string. */
+static void add_escaped(Output *text, Text value)
+{
+    uint8_t *at = begin_output(text, 2 * value.size);
+    for (size_t i = 0; i < value.size; i++) {
+        if (value.at[i] == '"' || value.at[i] == '\\')
+            *at++ = '\\';
+        *at++ = value.at[i];
+    }
+    end_output(text, at);
+}
+
+void add_fields_text(Output *text, const Attribution *attribution)
+{
+    add_output(text, LITERAL("{"));
+    for (size_t i = 0; i < attribution->field_count; i++) {
+        const FurtherField *field = &attribution->fields[i];
+        int64_t occurrence = 1;
+        for (const FurtherField *earlier = attribution->fields; earlier < field; earlier++)
+            occurrence += earlier->tag == field->tag;
+        separate(text);
+        add_output(text, LITERAL("\""));
+        add_decimal(text, field->tag);
+        if (occurrence > 1) {
+            add_output(text, LITERAL("#"));
+            add_decimal(text, occurrence);
+        }
+        add_output(text, LITERAL("\":\""));
+        add_escaped(text, field->value);
+        add_output(text, LITERAL("\""));
+    }
+    add_output(text, LITERAL("}"));
+}
+
 void add_terms_text(Output *text, Text terms, const Link *link)
 {
     Reader reader = reader_of(terms);

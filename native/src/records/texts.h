@@ -26,6 +26,9 @@ typedef struct {
 /* values.capacity_and_parties, for a memo whose parties were read. */
 void add_parties_text(Output *text, const Attribution *attribution);
 
+/* values.fields_text, for a memo with further fields that were read. */
+void add_fields_text(Output *text, const Attribution *attribution);
+
 /* values.terms_text. `terms` is a packed array of 1 to TERMS_FIELDS integers. */
 void add_terms_text(Output *text, Text terms, const Link *link);
 

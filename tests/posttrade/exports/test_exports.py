@@ -509,11 +509,13 @@ def test_an_open_order_keeps_its_attributes_when_its_day_is_removed(tmp_path):
     log = StoredLog(Location(tmp_path / "store.db"), "wait 1")
     for name, lasts in (("DAY", TimeInForce.DAY), ("GTC", TimeInForce.GTC)):
         order = "CLIENT1", 0, "", name, "AAPL", BUY, 2, int(lasts), 1, 95_0000, None
-        log.apply((CommandKind.ENTER_ORDER, *order, b"F1724=5\x01"))
+        log.apply((CommandKind.ENTER_ORDER, *order, b"F1724=5\x01526=second\x01"))
     log.more("end of day", "at 2030-01-03 10:00", "trading all TRADING").store()
     list(retention.removal(log.location, 20300103))
     sql = "SELECT cl_ord_id, origination FROM order_attributes LEFT JOIN orders USING (event_seq)"
     assert select(log.location, sql) == [("GTC", 5)]
+    sql = "SELECT cl_ord_id, fields FROM fix_fields LEFT JOIN orders USING (event_seq)"
+    assert select(log.location, sql) == [("GTC", '{"526":"second"}')]
 
 
 def test_an_order_of_the_midpoint_book_is_named_and_displays_nothing(config):

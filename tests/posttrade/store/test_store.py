@@ -421,6 +421,7 @@ def test_a_store_of_version_1_gets_the_later_tables(new_store):
             "DROP TABLE request_parties",
             "DROP TABLE moved_cash",
             "DROP TABLE mandates",
+            "DROP TABLE fix_fields",
             "DROP TABLE executions",  # it is empty, and the lowest SQLite cannot drop a column
             *(e for e in schema.MIGRATIONS[0](database.dialect) if " executions " in e),
             "UPDATE store SET version = 1",
