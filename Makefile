@@ -67,6 +67,7 @@ reference: $(VENV)/.runtime  ## write the generated pages of the manual again
 	$(BIN)/exchange config keys > docs/reference/configuration.md
 	$(BIN)/exchange records events reference > docs/reference/event-types.md
 	$(BIN)/python -m replicated_exchange.exchange.command_line.reject_reasons > docs/reference/reject-reasons.md
+	$(BIN)/python -m replicated_exchange.exchange.command_line.fix_fields > docs/reference/fix-fields.md
 
 audit: $(VENV)/.audit  ## has a package of the image a known advisory?
 	$(BIN)/python deploy/audit.py

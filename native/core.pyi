@@ -460,7 +460,7 @@ def fix_frames(data: bytes, start: int, longest: int, /) -> tuple[int, int]:
     """The end and the number of the intact FIX frames that follow each other from `start` on."""
 
 def fix_commands(
-    translator: tuple[Templates, bytes, str, str],
+    translator: tuple[Templates, bytes, str, str, dict[str, str]],
     data: bytes,
     start: int,
     stop: int,
@@ -472,7 +472,7 @@ def fix_commands(
     stopped, the number of commands, that of the cancels among them, and the packed commands."""
 
 def fix_routed_commands(
-    translator: tuple[Templates, bytes, str, str],
+    translator: tuple[Templates, bytes, str, str, dict[str, str]],
     data: bytes,
     start: int,
     stop: int,

@@ -44,7 +44,6 @@ _OWN_FRAME = re.compile(
     rb"52=([^\x01]+)\x01(.*)10=\d{3}\x01",
     re.DOTALL,
 )
-_TAG_NUMBERS = {str(number): number for number in range(1, 10_000)}
 _MAX_TAG_TUPLES = 1_024
 MAX_LEARNED_FIELDS = 100
 """Layouts with more fields are not cached, so hostile clients cannot fill memory."""
@@ -144,7 +143,7 @@ def parse_message(data: bytes) -> FixMessage:
 
 def _learn_tags(tag_texts: str) -> tuple[int, ...] | None:
     """The tags as numbers; None if one is not a number or is the length of a data field."""
-    tags = tuple([_TAG_NUMBERS.get(text, 0) for text in tag_texts.split("=")])
+    tags = tuple([int(text) if _TAG_NUMBER.fullmatch(text) else 0 for text in tag_texts.split("=")])
     if 0 in tags or not _LENGTH_TAGS.isdisjoint(tags):
         return None
     if len(tags) <= MAX_LEARNED_FIELDS:

@@ -11,7 +11,7 @@ that order, and the first of which begins each entry. `146!(55! 65)` is both.
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from functools import cache
 from typing import Final, NamedTuple
 
@@ -70,6 +70,11 @@ def _parse_fields(tokens: Iterator[re.Match[str]], end: str) -> tuple[LayoutFiel
     if found_end != end:
         raise ValueError(f"a parenthesis too {'many' if found_end else 'few'} after {fields[-1:]}")
     return tuple(fields)
+
+
+def tags_of(layout: Iterable[LayoutField]) -> frozenset[int]:
+    """The tags of these fields, and of all members of the groups among them."""
+    return frozenset(tag for field in layout for tag in (field.tag, *tags_of(field.members)))
 
 
 def parse_tag_ranges(text: str) -> frozenset[int]:

@@ -198,6 +198,7 @@ class FixDictionary:
     """
 
     def __init__(self, tables: VersionTables) -> None:
+        self.tables = tables
         self.name = tables.name
         self.begin_string = tables.begin_string
         self.appl_ver_id = tables.appl_ver_id

@@ -129,6 +129,7 @@ WITH_THE_REAL_STREAMS = (
         "exchange.cli.",
         "exchange.container_",
         "exchange.healthcheck.",
+        "exchange.command_line.fix_fields.",
         "exchange.command_line.reject_reasons.",
     ),
     *("exchange.console.", "exchange.commands.console.", "replicated_exchange.market.sniping."),

@@ -228,6 +228,17 @@ def read_time(value: Any) -> time:
     return time(int(found[1]), int(found[2]), int(found[3] or 0))
 
 
+def _read_custom_tag(value: Any) -> int | str:
+    if value == "*":
+        return "*"
+    from replicated_exchange.protocols import fix_tolerance  # noqa: PLC0415 (slow to import)
+
+    is_tag = type(value) is int and 1 <= value <= fix_tolerance.HIGHEST_TAG
+    if not is_tag or fix_tolerance.is_known(value):
+        raise ValueError
+    return int(value)
+
+
 def _read_zone(value: Any) -> tzinfo:
     if value == str(UTC):
         return UTC  # also on a machine without a database of time zones
@@ -276,6 +287,11 @@ AMOUNT = Kind(
 )
 COLUMNS = Kind(
     list_of(matching("[^=]+=.+")), "KEY=HEADING, in a list", '["symbol=Code", "skip=Tick"]'
+)
+CUSTOM_TAGS = Kind(
+    list_of(_read_custom_tag, most=1_000),
+    'a tag from 1 to 99999 that is no field of the exchange, or "*", in a list of at most 1,000',
+    '[9001, 9002] or ["*"]',
 )
 NAMES = Kind(list_of(matching(".+")), "a name, in a list", '["CLIENT1", "OUCH1"]')
 SESSION = Kind(matching("[A-Za-z0-9]{1,10}"), "1..10 ASCII letters and digits", '"EXCH000001"')
@@ -413,6 +429,7 @@ _OF_TYPE: Final[dict[Any, Kind]] = {
     Address | None: ADDRESS_OR_NOTHING,
     tuple[Address, ...]: ADDRESSES,
     tuple[IPv4Network | IPv6Network, ...]: NETWORKS,
+    tuple[int | str, ...]: CUSTOM_TAGS,
     PasswordHash | None: PASSWORD_HASH,
     time: TIME,
     tzinfo: ZONE,

@@ -33,7 +33,9 @@ SYMBOLS: Final = "symbols.csv"
 PAYMENT_LIMIT: Final = 10_000_000
 _CASH: Final = 1_000_000
 """Of each sample account."""
-_SUBSCRIBERS: Final = tuple(MarketDataSessionSection(comp_id=f"MD{n}") for n in (1, 2, 3))
+_SUBSCRIBERS: Final = tuple(
+    MarketDataSessionSection(comp_id=f"MD{n}", custom_tags=("*",)) for n in (1, 2, 3)
+)
 SAMPLE_PRICES: Final = {
     "AAPL": 100,
     "MSFT": 420,
@@ -104,6 +106,7 @@ def new_config(*, with_pages: bool, with_prices: bool = False) -> Config:
     return replace(
         config,
         addresses=pages if with_pages else config.addresses,
+        fix_sessions=tuple(replace(one, custom_tags=("*",)) for one in config.fix_sessions),
         market_data_sessions=_SUBSCRIBERS if with_pages else (),
         # Order dates and trading days must agree.
         fix=replace(config.fix, time_zone=config.trading_day.time_zone),

@@ -217,7 +217,9 @@ class ClientSession:
 
     def _describe_sender(self) -> None:
         """Describe the sender again: its numbers, version or trading day have changed."""
-        self.dialect: Dialect = DIALECTS[self.fix.dictionary.name]
+        version = DIALECTS[self.fix.dictionary.name]
+        self.dialect: Dialect = version.tolerating(self.settings.custom_tags)
+        self.fix.custom_tags = self.dialect.custom_tags
         comp_id, gateway = self.settings.comp_id, self._gateway
         restored_s = self.store.numbering.restored_s  # a lost store may have had more resets
         self.sender = Sender(
@@ -230,9 +232,17 @@ class ClientSession:
             self._day_began_ns,
             self.notes,
             self._currency,
+            self._templates.isins,
         )
         if native.IS_COMPILED:
             self.translator = self._templates.translator(self.sender)
+
+    def set_settings(self, settings: FixSessionSettings) -> None:
+        """Take the settings of a reloaded file."""
+        has_other_tags = settings.custom_tags != self.settings.custom_tags
+        self.settings = settings
+        if has_other_tags:
+            self._describe_sender()
 
     def set_market(self, currency: str, zone: tzinfo | None) -> None:
         """Accept only this Currency(15) from now on, and end an ExpireDate(432) in the exchange's

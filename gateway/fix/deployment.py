@@ -14,6 +14,7 @@ from replicated_exchange.gateway.fix.parts import Backend, Recorder
 from replicated_exchange.gateway.fix.trading import Trading
 from replicated_exchange.gateway.metrics import Gauge
 from replicated_exchange.gateway.session_process import client_options
+from replicated_exchange.oms.queries.catalog import ValuesOfInstruments
 from replicated_exchange.oms.queries.instrument_names import InstrumentNames
 
 
@@ -53,8 +54,8 @@ class Deployment:
     def gauges(self, usual: dict[str, Gauge]) -> dict[str, Gauge]:
         return usual
 
-    def instrument_names(self) -> InstrumentNames:
-        return InstrumentNames(partial(self.cluster.query, "node"), {})
+    def instrument_values(self, query: ValuesOfInstruments) -> InstrumentNames:
+        return InstrumentNames(partial(self.cluster.query, "node"), {}, query)
 
     def before_events(self) -> None:
         """The sessions are prepared, and the client starts next."""

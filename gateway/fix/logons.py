@@ -134,7 +134,7 @@ class Logons:
         redelivery = Redelivery(
             session.store,
             session.receipt,
-            version,
+            session.dialect,
             session.fix.encoder,
             entry.backend.reporter,
             entry.settings.max_backlog_messages,

@@ -29,7 +29,7 @@ import dataclasses
 from collections.abc import Callable, Collection, Iterable, Mapping
 from contextlib import closing, suppress
 from pathlib import Path
-from typing import Final, Unpack, final
+from typing import Final, TypeAlias, Unpack, final
 
 from replicated_exchange import native
 from replicated_exchange.cluster.client import EventBatch
@@ -81,6 +81,7 @@ from replicated_exchange.gateway.fix.session_layer.session import (
 )
 from replicated_exchange.gateway.fix.session_layer.session import Event as SessionEvent
 from replicated_exchange.gateway.fix.session_layer.settings import (
+    CustomTag,
     FixGatewaySettings,
     FixSessionSettings,
 )
@@ -128,6 +129,8 @@ NOT_ENTERED: Final = (
     "An internal error has occurred; the request was not entered. Contact the exchange operator"
 )
 REMOVED: Final = "The exchange operator has removed this session"
+_ReportForm: TypeAlias = tuple[str, tuple[CustomTag, ...], bool]
+"""The FIX version of a session, its custom tags, and whether it has notes."""
 
 
 @final
@@ -180,9 +183,10 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
 
         self._transact_times = UtcTimestampCache()
         self._request_templates = RequestTemplates(settings.sender_comp_id)
-        self._templates: dict[tuple[str, bool], native.core.Templates] = {}
-        """Of reports, by FIX version, and by whether the session has notes."""
-        self._report_templates: dict[tuple[str, bool], native.core.Templates] = {}
+        self.isins = self._request_templates.isins
+        self._templates: dict[_ReportForm, native.core.Templates] = {}
+        """Of reports."""
+        self._report_templates: dict[_ReportForm, native.core.Templates] = {}
         """Those that the twin may use for any session."""
 
         make_folder(settings.data_dir)
@@ -240,7 +244,7 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
         for comp_id, client in settings.sessions.items():
             if comp_id in stores:
                 self._add_session(comp_id, client, stores[comp_id])
-            self.sessions[comp_id].settings = client
+            self.sessions[comp_id].set_settings(client)
         self.audience = audience_of(
             (self.sessions[name], self.backend.owners(each))
             for name, each in settings.sessions.items()
@@ -643,7 +647,7 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
         if session.settings.comp_id in with_faults:
             return place
         has_notes = bool(session.notes)
-        key = session.version, has_notes
+        key = session.version, session.settings.custom_tags, has_notes
         templates = self._templates.get(key)
         if templates is None:
             templates = report_templates(

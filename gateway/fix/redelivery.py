@@ -18,7 +18,7 @@ from typing import Any, Final, TypeAlias
 
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.server.failures import report_failure
-from replicated_exchange.gateway.fix.application.dialects import DIALECTS
+from replicated_exchange.gateway.fix.application.dialects import Dialect
 from replicated_exchange.gateway.fix.application.failed_reports import report_or_news
 from replicated_exchange.gateway.fix.application.open_requests import Notes
 from replicated_exchange.gateway.fix.application.report_templates import Reporter
@@ -30,7 +30,6 @@ from replicated_exchange.gateway.fix.session_layer.store import (
     StoredMessage,
 )
 from replicated_exchange.protocols.fix import FixEncoder, format_utc_timestamp, possible_resend
-from replicated_exchange.protocols.fix_dictionary import VERSIONS
 
 _PIECE: Final = 500
 _SAMPLE: Final = 32
@@ -70,15 +69,15 @@ class Redelivery:
         self,
         store: SessionStore,
         receipt: Receipt,
-        version: str,
+        dialect: Dialect,
         encoder: FixEncoder,
         reporter: Reporter,
         most: int,
     ) -> None:
-        self.version = version
+        self._dialect = dialect
         self._store, self._receipt = store, receipt
         self._encoder, self._reporter = encoder, reporter
-        self._begin = f"8={VERSIONS[version].begin_string}\x01".encode()
+        self._begin = f"8={dialect.dictionary.begin_string}\x01".encode()
         self._next_seq, self._is_complete = first_missing(store, receipt, most)
         self._file = NextFile(store)
         self._events: dict[int, tuple[int, Any]] = {}
@@ -121,7 +120,7 @@ class Redelivery:
             frame = possible_resend(message.frame, seq, sending_time)
         elif event_seq in self._events:
             time_ns, event = self._events[event_seq]
-            at, dialect = format_utc_timestamp(time_ns), DIALECTS[self.version]
+            at, dialect = format_utc_timestamp(time_ns), self._dialect
             msg_type, body = report_or_news(self._reporter, event, event_seq, at, dialect, Notes())
             frame = self._encoder.encode(msg_type, f"97=Y\x01{body}", seq, sending_time)
         else:

@@ -34,6 +34,7 @@ from replicated_exchange.gateway.fix.session_layer.store import store_path
 from replicated_exchange.gateway.metrics import Gauge
 from replicated_exchange.gateway.process import ClusterFactory
 from replicated_exchange.gateway.session_process import SessionGateway
+from replicated_exchange.oms.queries import catalog
 from replicated_exchange.protocols.fix import NS_PER_SECOND
 
 _RECEIPTS: Final = "receipts"
@@ -163,7 +164,8 @@ class FixGateway(SessionGateway[FixGatewaySettings]):
         ask = self._ask = partial(cluster.query, "node")
         self._dates = Dates(ask, self.settings.market_zone or UTC)
         self._currency = Currency(ask, self._dates)
-        self._names = self._deployment.instrument_names()
+        self._names = self._deployment.instrument_values(catalog.INSTRUMENT_NAMES)
+        self._isins = self._deployment.instrument_values(catalog.INSTRUMENT_ISINS)
         await self._take_receipts()  # they name the FIX versions for the reports that come next
         self._deployment.before_events()
 
@@ -202,6 +204,7 @@ class FixGateway(SessionGateway[FixGatewaySettings]):
         await self._deployment.after_events()
         await self._dates.refresh()
         await self._take_own_accounts()
+        await self._take_isins()
         await self._take_receipts()
         self._fix.finish_rebuilding()
         self._receipt_tasks = [asyncio.create_task(self._keep_receipts(_KEEP_S))]
@@ -292,6 +295,11 @@ class FixGateway(SessionGateway[FixGatewaySettings]):
         while True:
             await self._names.read()
             await poll_pause(_NAMES_S)
+            await self._take_isins()
+
+    async def _take_isins(self) -> None:
+        await self._isins.read()
+        self._fix.isins.set(self._isins.by_symbol)
 
     async def end_clients(self) -> None:
         for query in filter(None, (self._currency_query, self._names_query)):

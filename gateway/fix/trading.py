@@ -201,7 +201,7 @@ class Trading(Backend):
     def open_basket(self, session: ClientSession, received: Received, now: str) -> list[Received]:
         """Acknowledge a basket and return its orders, or refuse it and return none."""
         message, seq, _ = received
-        orders = baskets.read_orders(message)
+        orders = baskets.read_orders(message, session.sender)
         if isinstance(orders, str):
             self._entry.answer(session, business_reject(message, seq, OTHER, orders), seq, now)
             return []

@@ -10,7 +10,7 @@ from contextlib import suppress
 from datetime import UTC
 from random import Random
 
-from fix_random import RandomClient, damaged, frame, mutated
+from fix_random import ISINS, RandomClient, custom_tags_of, damaged, frame, mutated
 from support.fake_cluster import START_NS
 
 from replicated_exchange import native
@@ -35,21 +35,25 @@ from replicated_exchange.native.events import NumberedEvents
 from replicated_exchange.protocols.fix import FixDecoder, FixEncoder, format_utc_timestamp
 
 MESSAGES_PER_CLIENT = 500
+SHARED_ISIN = dict.fromkeys(ISINS, ISINS["AAPL"])
 
 
 def translate_mutated_requests(seed: int, count: int) -> Counter:
     chance, counted = Random(seed), Counter()
     shared = RequestTemplates("EXCH")
     for _ in range(count // MESSAGES_PER_CLIENT):
-        dialect = DIALECTS[chance.choice(sorted(DIALECTS))]
-        client = RandomClient(chance, chance.randrange(1, 1_000), dialect.dictionary.name)
+        number = chance.randrange(1, 1_000)
+        dialect = DIALECTS[chance.choice(sorted(DIALECTS))].tolerating(custom_tags_of(number))
+        client = RandomClient(chance, number, dialect.dictionary.name)
+        shared.isins.set(chance.choice(({}, ISINS, {"AAPL": ISINS["AAPL"]}, SHARED_ISIN)))
         sender = Sender(client.comp_id, client.account, "", dialect, UTC, 60, 0, Notes())
+        sender = sender._replace(isins=shared.isins)
         translator = shared.translator(sender)
         session = FixSession(
             Role.ACCEPTOR, "EXCH", client.comp_id, SentMessages(), Traffic(),
             dictionary=dialect.dictionary,
         )  # fmt: skip
-        session.state = SessionState.ACTIVE
+        session.state, session.custom_tags = SessionState.ACTIVE, dialect.custom_tags
         for place in range(MESSAGES_PER_CLIENT):
             if place % 10 == 0:  # most mutations meet the template of their original
                 now_ns = START_NS + chance.choice((0, chance.randrange(7 * 10**18)))
@@ -83,7 +87,9 @@ ODD_ITEMS = (
     -(2**40), "", "x", "\xe9", "\u20ac", "a\x01b", "<205>", "<305>", "1-2", "x" * 40, "x" * 3_000,
     "1-", "-2", "1-2-3", "01-02", "1-" + "9" * 19, "1-" + "9" * 20, "1-\xb2",
     262_123_457, b"", b"O", b"U0YNname", b"O0YANN\x00", b"X" * 30, None, True, 0.5, (), (1,),
-    ((1,),), {"a": 1},
+    ((1,),), {"a": 1}, b"F", b"F526=a", b"F526=\x01", b"F526=<216>\x01", b"F0526=a\x01",
+    b"F77=R\x01528=M\x01", b"F448=A\x01452=1\x01", b"F453=1\x01448=A\x01452=122\x01",
+    b"F58=\xe9\x01526=a\x01", b"F" + b"9001=a\x01" * 60,
 )  # fmt: skip
 
 
@@ -116,7 +122,8 @@ def report_damaged_events(seed: int, events: list, count: int) -> Counter:
     ways = [
         (reporter, dialect, report_templates(reporter, dialect, has_notes=False))
         for reporter in (application_message, copied_message)
-        for dialect in DIALECTS.values()
+        for version in DIALECTS.values()
+        for dialect in (version, version.tolerating(("*",)))
     ]
     for _ in range(count):
         body, packed = odd_frame(chance, chance.choice(events), 0.5)

@@ -9,6 +9,7 @@ from replicated_exchange.protocols.fix import NS_PER_SECOND, check_sum, format_u
 from replicated_exchange.protocols.fix_dictionary import VERSIONS
 
 SYMBOLS = ("AAPL", "MSFT")
+ISINS = {"AAPL": "US0378331005", "MSFT": "US5949181045"}
 HEADER = {8, 9, 35, 34, 43, 49, 50, 52, 56, 57, 97, 115, 122, 142, 369, 1128}
 ODD_VALUES = (
     "", " ", "0", "-0", "00", "0.0", "1", "2", "3", "4", "5", "6", "7", "9", "-1", "-5", "+1", "1.",
@@ -20,7 +21,7 @@ ODD_VALUES = (
     "ACC1", "ACC2", "AAPL", "CLIENT1", "CLIENT2", "FIX.4.2", "FIX.4.4", "a=b", "=", "\x7f", "\xe9",
     "\x00", "a\x01b", "x\x0111=y", "x" * 16, "x" * 17, "x" * 31, "x" * 32, "x" * 64, "x" * 65,
     "x" * 700, "x" * 1_100, "<203>", "<204>", "<206>", "<303>", "<262>", "212123457", "21312.3457",
-    "20240102",
+    "20240102", "[N/A]", "US0378331005", "US5949181045", "DE0005140008", "x" * 128, "x" * 129,
     "20240230", "20240102-09:30:60", "20240102-24:00:00", "20240102-09:60:00", "20240102-09:30:61",
     "20240229-09:30:00", "20230229-09:30:00", "21000229-09:30:00", "20240431-09:30:00",
     "20241301-09:30:00", "20240100-09:30:00", "20240102-09:30:00.", "20240102-09:30:00.1",
@@ -32,6 +33,7 @@ ORDER_TAGS = (
     1, 11, 15, 18, 21, 22, 34, 37, 38, 40, 41, 43, 44, 48, 49, 52, 54, 55, 56, 58, 59, 60, 97, 99,
     100, 110, 111, 115, 122, 126, 211, 354, 355, 432, 453, 1084, 1085, 1086, 1088, 1094, 1102, 1138,
     47, 66, 109, 448, 528, 2362, 2964, 7928, 8000, 8, 9, 10, 35, 9999, 10_000,
+    77, 452, 454, 455, 456, 526, 1624, 1815, 20_001, 99_999, 100_000,
 )  # fmt: skip
 ODD_TAGS = ("", "0", "011", "-1", "1a", "00011", "99999999999")
 
@@ -42,6 +44,11 @@ def frame(fields) -> bytes:
     body = "".join(f"{tag}={value}\x01" for tag, value in others)
     data = f"8={begin_string}\x019={len(body)}\x01{body}".encode("latin-1")
     return data + b"10=%03d\x01" % check_sum(data)
+
+
+def custom_tags_of(number: int) -> tuple:
+    """The setting of the session of client `number`."""
+    return () if number % 2 else ("*",)
 
 
 class RandomClient:
@@ -57,7 +64,8 @@ class RandomClient:
         self._name_size = chance.choice((1, 12, 36, 64))
         self._more_decimals = chance.choice(("", "", "456", "456789"))
         self._number_format = chance.choice(("{:.2f}", "{:.6f}", "{:g}"))
-        self._habits = {habit for habit in range(9) if chance.random() < 0.4}
+        self._habits = {habit for habit in range(11) if chance.random() < 0.4}
+        self._is_foreign = bool(custom_tags_of(number))
 
     def message(self, msg_type, body, seq, now_ns):
         head = [(49, self.comp_id), (56, "EXCH"), (34, seq), (52, self._time(now_ns))]
@@ -97,9 +105,19 @@ class RandomClient:
                     body.pop(59, None)
         body |= {11: name, 60: self._time(now_ns)}
         fields = [*body.items(), *self._usual(msg_type, body[55])]
+        if self._is_foreign:
+            fields = self._as_for_another_venue(msg_type, fields)
         if self._sorts_tags:
             fields.sort(key=lambda field: field[0])
         return self.message(msg_type, fields + self._parties(msg_type), seq, now_ns)
+
+    def _as_for_another_venue(self, msg_type, fields):
+        found = dict(fields)
+        left_out = {60, *([54] if msg_type == "F" else []), *([55] if 48 in found else [])}
+        if found.keys().isdisjoint((111, 1138, 1084)) and msg_type != "F":
+            fields = [*fields, (1138, found[38])]
+        more = [(9001, self.chance.randrange(10**6)), (20_001, "desk 4"), (1815, 1)]
+        return [field for field in fields if field[0] not in left_out] + more
 
     def _parties(self, msg_type):
         if 2 in self._habits and 453 in self.dictionary.names:
@@ -154,8 +172,14 @@ class RandomClient:
             yield 1, self.account if is_own else f"ACC{self.chance.randrange(2_000)}"
         if 5 in habits:
             yield 58, f"strategy={self.chance.randrange(10**6)} of desk 4"
-        if 6 in habits:
+        if 6 in habits and 9 in habits and symbol in ISINS:
+            yield from ((48, ISINS[symbol]), (22, 4))
+        elif 6 in habits:
             yield from ((48, symbol), (22, 8), (167, "CS"), (207, "EXCH"))
+        if 10 in habits and msg_type in "FG" and 526 in self.dictionary.names:
+            yield from ((526, f"second{self.chance.randrange(10**6)}"), (581, 1))
+        elif 10 in habits and is_order:
+            yield 77, self.chance.choice("OC")
         if 7 in habits and is_order:
             yield from ((15, "USD"), (100, "EXCH"))
 

@@ -29,6 +29,7 @@ gateway.
     accounts FUND1 | *        CLIENT1 trades for these further accounts
     tick                      the exchange is told the time
     delay AAPL 3 | release    a delay of 3 ms is set | the leader releases what is due
+    isin AAPL US0378331005    the gateway learns an ISIN
     midpoint AAPL on|off      a midpoint book is added or removed
 
 The output repeats the input (but for set) and shows what the clients receive, without 9, 49, 56,
@@ -52,6 +53,7 @@ from support.fake_cluster import START_NS, FakeCluster, FakeClusterClient
 
 from replicated_exchange.cluster.client import ConnectionState
 from replicated_exchange.cluster.settings import Address
+from replicated_exchange.gateway.fix.application.echoes import standard_echoes, tolerant_echoes
 from replicated_exchange.gateway.fix.connection import Connection
 from replicated_exchange.gateway.fix.order_entry import OrderEntry
 from replicated_exchange.gateway.fix.session_layer.schedule import SessionSchedule
@@ -65,10 +67,12 @@ from replicated_exchange.oms.events import TradingState
 from replicated_exchange.protocols.fix import (
     NS_PER_SECOND,
     FixDecoder,
+    FixMessage,
     check_sum,
     format_utc_timestamp,
 )
 from replicated_exchange.protocols.fix_dictionary import VERSIONS
+from replicated_exchange.protocols.fix_tolerance import is_known
 
 TICK_NS = NS_PER_SECOND // 10
 TURNS_OF_TASKS = 50
@@ -195,6 +199,8 @@ class ScriptPlayer:
                 self.cluster.apply((CommandKind.SET_SESSION_ACCOUNTS, "CLIENT1", (*rest.split(),)))
             elif word == "delay":
                 self.cluster.delay(rest)
+            elif word == "isin":
+                self._set_isin(*rest.split())
             elif word == "midpoint":
                 self.cluster.midpoint(rest)
             elif word == "release":
@@ -291,6 +297,8 @@ class ScriptPlayer:
         converted: Any = value
         if value in {"True", "False"}:
             converted = value == "True"
+        elif key == "custom_tags":
+            converted = tuple(int(tag) if tag.isdigit() else tag for tag in value.split(","))
         elif value.isdigit() and key != "password":
             converted = int(value)
         if key in kinds:
@@ -319,6 +327,10 @@ class ScriptPlayer:
                 self._tell(name, "disconnected")
                 assert transport.protocol is not None
                 transport.protocol.connection_lost(None)
+
+    def _set_isin(self, symbol: str, isin: str) -> None:
+        isins = self.order_entry.isins
+        isins.set(isins.by_symbol | {symbol: isin})
 
     def _tell(self, name: str, text: str) -> None:
         self.output.append(f"{'' if name == '1' else name}{text}")
@@ -404,11 +416,23 @@ class ScriptPlayer:
         data = f"8={header['8']}\x019={header['9'] or len(rest)}\x01{rest}".encode("latin-1")
         return data + f"10={check or format(check_sum(data), '03d')}\x01".encode()
 
+    def _problem_of(self, message):
+        """A session with custom tags also gets back what its version's reports lack."""
+        dictionary = DICTIONARIES[message.begin_string]
+        session = self.settings.sessions.get(message.get(56))
+        if session and session.custom_tags and message.msg_type in ("8", "9"):
+            foreign = tolerant_echoes(dictionary, message.msg_type) - standard_echoes(
+                dictionary, message.msg_type
+            )
+            kept = [each for each in message.fields if is_known(each[0]) and each[0] not in foreign]
+            message = FixMessage(*zip(*kept, strict=True), message.is_plain)
+        return dictionary.validate(message)
+
     def _show(self, name: str, data: bytes) -> None:
         """Print what a client receives, after holding it against two other readers."""
         decoder = FixDecoder()
         for message in decoder.feed(data):
-            wrong = DICTIONARIES[message.begin_string].validate(message)
+            wrong = self._problem_of(message)
             assert wrong is None, f"{message}: {wrong}"
             shown = [
                 f"{tag}={value}"

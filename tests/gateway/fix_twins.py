@@ -20,7 +20,7 @@ from random import Random
 
 from client_twins import give_damaged_frames, scalars
 from fix_damage import report_damaged_events, translate_mutated_requests
-from fix_random import RandomClient, cut, damaged, frame, mutated
+from fix_random import ISINS, RandomClient, custom_tags_of, cut, damaged, frame, mutated
 from fix_script import NOWHERE, ScriptTransport
 from support.fake_cluster import START_NS, FakeCluster
 
@@ -74,12 +74,17 @@ class Side:
         with core_used(False):
             self.cluster = FakeCluster((*TRADERS, OUCH_USER), clock_ns=lambda: self.now_ns)
         traders = {
-            name: FixSessionSettings(comp_id=name, account=f"ACC{n}", max_messages_per_s=per_s)
+            name: FixSessionSettings(
+                comp_id=name,
+                account=f"ACC{n}",
+                max_messages_per_s=per_s,
+                custom_tags=custom_tags_of(n),
+            )
             for n, name in enumerate(TRADERS, 1)
         }
         readers = {
-            name: FixSessionSettings(comp_id=name, copies_of=watched)
-            for name, watched in READERS.items()
+            name: FixSessionSettings(comp_id=name, copies_of=watched, custom_tags=custom_tags_of(n))
+            for n, (name, watched) in enumerate(READERS.items(), 1)
         }
         common = {"bind": NOWHERE, "http_bind": NOWHERE, "nodes": {}, **limits}
         self._settings = {
@@ -114,6 +119,7 @@ class Side:
             )  # fmt: skip
             client.trace = ClientTrace(one_in=7)
             gateway.send = partial(self._count_report, gateway.send)
+            gateway.isins.set(ISINS)
             gateway.attach(client)
             client.set_ready()
             gateway.close_left_open()

@@ -72,7 +72,7 @@ def add(config: Config, comp_id: str, account: str | None, firm: str | None, acc
     COMP_ID is the client's SenderCompID(49). The client can log on at once. A new account is a
     house account, which trades without cash and shares. For another type, first run `exchange
     accounts add`. If all other FIX sessions have a password, or the port is open to a network, the
-    session gets one too, which is shown once.
+    session gets one too, which is shown once. If they all tolerate all custom tags, so does it.
 
     The session is kept in added/sessions beside exchange.toml, and in backups. To give it further
     settings, write a [[fix_sessions]] table with its name into exchange.toml, which then counts
@@ -99,6 +99,8 @@ def add(config: Config, comp_id: str, account: str | None, firm: str | None, acc
     password, further = None, [each.strip() for each in accounts.split(",")] if accounts else []
     if further:
         session["accounts"] = further
+    if config.fix_sessions and all("*" in each.custom_tags for each in config.fix_sessions):
+        session["custom_tags"] = ["*"]
     if (
         comp_id in config.sessions
         and set(further) != set(config.session_accounts.get(comp_id, ()))

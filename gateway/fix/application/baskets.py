@@ -28,6 +28,7 @@ from replicated_exchange.gateway.fix.application.requests import (
     order_rejected,
     query,
     refusal_of_age,
+    third_party_text,
     translate,
 )
 from replicated_exchange.gateway.fix.application.terms import OTHER_REASON, Refusal
@@ -41,12 +42,13 @@ NEW_ORDER_LIST: Final = "E"
 MAX_ORDERS: Final = 100
 """In one message. They enter the queue at once, and no other session's request can pass them."""
 _NEW_ORDER_SINGLE: Final = "D"
-_THIRD_PARTY: Final = (115, 128)  # OnBehalfOfCompID, DeliverToCompID
 _ACK: Final = 1  # ListStatusType(429)
 _RECEIVED: Final = 2  # ListOrderStatus(431)
 _PENDING_NEW: Final = "A"  # OrdStatus(39)
 _OF_A_COPY: Final = "This list may be a copy; the ExecutionReports have the state of its orders"
-_LONG_MEMO: Final = "The parties are too long for an order of a list: send fewer or shorter ones"
+_LONG_MEMO: Final = (
+    "The fields that describe the order leave no room for its ListID(66): send fewer"
+)
 
 
 class BasketOrder(FixMessage):
@@ -69,7 +71,7 @@ def is_copy(message: FixMessage) -> bool:
     return "Y" in (message.get(43), message.get(97))
 
 
-def read_orders(basket: FixMessage) -> list[BasketOrder] | str:
+def read_orders(basket: FixMessage, sender: Sender) -> list[BasketOrder] | str:
     """The orders of a validated basket; or Text(58) of the reason why none is entered."""
     entries = split_orders(basket)
     if text := unsupported_instruction(basket):
@@ -79,9 +81,8 @@ def read_orders(basket: FixMessage) -> list[BasketOrder] | str:
         return f"NoOrders(73) is {len(entries)}, and 1 to {MAX_ORDERS} are allowed; {advice}"
     if (parse_quantity(basket.get(68) or "") or 0) < len(entries):
         return "TotNoOrders(68) is less than NoOrders(73); it counts the orders of all fragments"
-    for tag in _THIRD_PARTY:
-        if basket.get(tag) is not None:
-            return f"{FIX44.field_name(tag)}: third-party routing is not supported"
+    if text := third_party_text(basket, sender):
+        return text
     # An ExecutionReport could not repeat such a value.
     limits = {66: MAX_ID_LENGTH, **dict(REQUESTS[_NEW_ORDER_SINGLE][1])}
     for tag, value in basket.fields:
@@ -144,10 +145,7 @@ def translate_order(order: FixMessage, seq: int, now: str, sender: Sender) -> Ou
 
 def _with_memo(command: FullEnterOrder, order: BasketOrder) -> Command | None:
     """The command of an order with its ListID(66), and without a MsgSeqNum; None if too long."""
-    memo = command.memo or FIX_MEMO
-    field = f"66={order.get(66)}\x01".encode("latin-1")
-    if b"\x01" + field not in b"\x01" + memo[1:]:
-        memo += field
+    memo = (command.memo or FIX_MEMO) + f"66={order.get(66)}\x01".encode("latin-1")
     if len(memo) > LONGEST_FIX_MEMO:
         return None
     return wire.trimmed(command._replace(msg_seq_num=0, memo=memo))
@@ -167,8 +165,12 @@ def not_entered(order: BasketOrder, seq: int, now: str, sender: Sender, why: str
 
 
 def _rejected(order: BasketOrder, seq: int, now: str, sender: Sender, text: str) -> Answer:
-    answer = order_rejected(order, seq, now, _sender_of(order, sender), Refusal(OTHER_REASON, text))
-    return _in_list(answer, order)
+    return rejected(order, seq, now, sender, Refusal(OTHER_REASON, text))
+
+
+def rejected(order: BasketOrder, seq: int, now: str, sender: Sender, refusal: Refusal) -> Answer:
+    """The gateway's own rejection of one order."""
+    return _in_list(order_rejected(order, seq, now, _sender_of(order, sender), refusal), order)
 
 
 def _sender_of(order: BasketOrder, sender: Sender) -> Sender:
@@ -179,6 +181,6 @@ def _sender_of(order: BasketOrder, sender: Sender) -> Sender:
 def _in_list(answer: Answer, order: BasketOrder) -> Answer:
     """A rejection with the ListID(66)."""
     field = f"66={order.get(66)}\x01"
-    if answer.msg_type != EXECUTION_REPORT or f"\x01{field}" in answer.body:
+    if answer.msg_type != EXECUTION_REPORT:
         return answer
     return answer._replace(body=answer.body + field)

@@ -8,12 +8,13 @@ SP2.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from typing import Final, NamedTuple
 
 from replicated_exchange.gateway.fix.application.texts import REJECT_CODES
 from replicated_exchange.matching.types import OrderType, SelfTradeAction, TimeInForce
 from replicated_exchange.protocols.fix_dictionary import FIX42, FIX44, FIX50SP2
+from replicated_exchange.protocols.fix_tolerance import NO_CUSTOM_TAGS, CustomTags
 from replicated_exchange.protocols.fix_validation import FixDictionary
 
 
@@ -54,6 +55,16 @@ class Dialect(NamedTuple):
     """SelfTradeAction -> the same for self-trade prevention."""
     security_status_text: bool
     """SecurityStatus(f) has a Text(58)."""
+    highest_party_codes: tuple[int, int] = 38, 26
+    """The last PartyRole(452) and the last PartySubIDType(803) of the standard."""
+    custom_tags: CustomTags = NO_CUSTOM_TAGS
+    """Those of the session."""
+
+    def tolerating(self, custom_tags: Collection[int | str]) -> Dialect:
+        """This version for a session with this setting."""
+        if not custom_tags:
+            return self
+        return self._replace(custom_tags=CustomTags.of(custom_tags), times_in_force=_TIMES_IN_FORCE)
 
     def defines(self, tag: int) -> bool:
         """Whether the version has this field."""
@@ -152,6 +163,7 @@ _FIX50SP2: Final = _FIX44._replace(
     highest_last_liquidity=11,
     triggered="L",
     components=True,
+    highest_party_codes=(85, 33),
     refresh_reason=14,
     self_trade_reasons={
         int(SelfTradeAction.CANCEL_NEWEST): 18,

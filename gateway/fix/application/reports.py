@@ -14,7 +14,8 @@ SecondaryExecID(527) in 4.4 and TrdMatchID(880) in 5.0 SP2; a trade is ExecType(
 
 Terms have one notation, whichever the client chose, and only fields in the version's standard
 dictionary. Reports of acceptance, replacement and status carry all terms. Other reports carry only
-StopPx(99) and ExpireTime(126), which FIX requires in every report of such an order.
+StopPx(99) and ExpireTime(126), which FIX requires in every report of such an order. The fields
+that describe an order end each of its reports (echoes.py).
 """
 
 from __future__ import annotations
@@ -37,6 +38,8 @@ from replicated_exchange.gateway.fix.application.calls import (
     liquidation_news,
 )
 from replicated_exchange.gateway.fix.application.dialects import Dialect
+from replicated_exchange.gateway.fix.application.echoes import echo_text
+from replicated_exchange.gateway.fix.application.instruments import NO_SYMBOL
 from replicated_exchange.gateway.fix.application.open_requests import Notes
 from replicated_exchange.gateway.fix.application.terms import MIDPOINT_BOOK, terms_text
 from replicated_exchange.gateway.fix.application.texts import (
@@ -51,6 +54,7 @@ from replicated_exchange.gateway.fix.application.texts import (
 from replicated_exchange.gateway.price_texts import average_text, price_text
 from replicated_exchange.matching.types import OrderType
 from replicated_exchange.oms import wire
+from replicated_exchange.oms.attribution import FIX_MEMO, merged
 from replicated_exchange.oms.events import (
     BEFORE_TERMS,
     AccountCalled,
@@ -169,8 +173,6 @@ _ALL_ORDERS: Final = 7  # MassCancelRequestType(530) and MassCancelResponse(531)
 _ORDERS_OF_SYMBOL: Final = 1
 _UNDISCLOSED: Final = 7
 """Side(54) of a report without a side."""
-_NO_SYMBOL: Final = "[N/A]"
-"""Symbol(55) of a report about all orders, or of an OUCH order with a blank Symbol."""
 
 
 _Order: TypeAlias = (
@@ -216,11 +218,21 @@ def _order_report(
     return (
         f"37={order.order_id or NO_ORDER_ID}\x0111={order.cl_ord_id}\x01{orig_text}"
         f"17={exec_id}\x01150={exec_type}\x0139={status}\x011={order.account}\x01"
-        f"55={order.symbol or _NO_SYMBOL}\x0154={order.side or _UNDISCLOSED}\x01"
+        f"55={order.symbol or NO_SYMBOL}\x0154={order.side or _UNDISCLOSED}\x01"
         f"38={order.quantity}\x01{type_text}{price_field}{time_text}"
         f"{_lasting_terms_text(order)}{more}{_list_id(order)}"
         f"151={order.leaves_qty}\x0114={order.cum_qty}\x016={average}\x0160={transact_time}\x01"
+        f"{_echo(order, dialect)}"
     )
+
+
+def _echo(order: _Order, dialect: Dialect) -> str:
+    """The fields that describe the order, and those of the request that the event answers."""
+    echo: bytes = getattr(order, "echo", b"")
+    memo: bytes = getattr(order, "memo", b"")
+    if echo and memo.startswith(FIX_MEMO):
+        return echo_text(merged(echo, memo), dialect)
+    return echo_text(echo or memo, dialect) if echo or memo else ""
 
 
 def _lasting_terms_text(order: _Order) -> str:
@@ -464,7 +476,7 @@ def _no_order(asked: OrderFields, at: _Occasion, name: str, more: str) -> str:
     symbol, side = asked.symbol, asked.side
     return (
         f"37={NO_ORDER_ID}\x01{name_text}17={_NO_EXEC_ID}\x01{transaction}150={exec_type}\x01"
-        f"39={asked.ord_status}\x01{more}55={symbol or _NO_SYMBOL}\x0154={side or _UNDISCLOSED}\x01"
+        f"39={asked.ord_status}\x01{more}55={symbol or NO_SYMBOL}\x0154={side or _UNDISCLOSED}\x01"
         f"38=0\x01151=0\x0114=0\x016=0\x0160={at.transact_time}\x01"
     )
 
@@ -518,6 +530,7 @@ def _cancel_rejected(refused: CancelRejected, at: _Occasion) -> Message:
         f"41={refused.orig_cl_ord_id}\x0139={status_text(refused.ord_status)}\x01{account}"
         f"60={at.transact_time}\x01434={refused.response_to}\x01"
         f"102={at.dialect.cxl_rej_reason(refused.reason)}\x0158={text}\x01"
+        f"{echo_text(refused.memo, at.dialect, ORDER_CANCEL_REJECT)}"
     )
 
 
@@ -756,6 +769,7 @@ def _status_of_copy(rejected: OrderRejected, at: _Occasion) -> Message:
         rejected.ord_status,
         rejected.order_reference_number,
         link=rejected.link,
+        echo=rejected.memo,
     )
     more = ""
     if rejected.link:

@@ -28,8 +28,22 @@ from replicated_exchange.gateway.fix.application.allocations import (
     rejected,
 )
 from replicated_exchange.gateway.fix.application.dialects import Dialect
+from replicated_exchange.gateway.fix.application.echoes import echo_text
+from replicated_exchange.gateway.fix.application.instruments import NO_SYMBOL, Isins, symbol_of
 from replicated_exchange.gateway.fix.application.linked_orders import arranged, read_entries
 from replicated_exchange.gateway.fix.application.open_requests import MAX_SYMBOLS, Notes
+from replicated_exchange.gateway.fix.application.order_fields import (
+    CFI_CODE,
+    COMMON_SHARES,
+    CURRENCIES,
+    ON_BEHALF_OF,
+    REFUSED,
+    RESTATING,
+    SECURITY_EXCHANGE,
+    USUAL_VALUES,
+    memo_of,
+    refusal_of_size,
+)
 from replicated_exchange.gateway.fix.application.reports import (
     ENTRY_TYPES,
     EXECUTION_REPORT,
@@ -54,8 +68,9 @@ from replicated_exchange.gateway.fix.application.terms import (
 from replicated_exchange.gateway.fix.application.texts import NOT_REPRESENTABLE
 from replicated_exchange.matching.types import OrderType, TimeInForce
 from replicated_exchange.oms import wire
-from replicated_exchange.oms.attribution import FIX_MEMO, FIX_TAGS, LONGEST_FIX_MEMO, RESENT_MEMO
+from replicated_exchange.oms.attribution import LONGEST_FIX_MEMO, RESENT_MEMO
 from replicated_exchange.oms.commands import (
+    SAME_SIDE,
     SAME_TIME_IN_FORCE,
     CancelList,
     Command,
@@ -132,6 +147,7 @@ class Sender(NamedTuple):
     day_began_ns: int
     notes: Notes
     currency: str = DEFAULT_CURRENCY
+    isins: Isins = Isins()
 
 
 Outcome: TypeAlias = tuple[Command, ...] | Answer
@@ -168,52 +184,31 @@ _ENTER: Final = int(CommandKind.ENTER_ORDER)
 _REPLACE: Final = int(CommandKind.REPLACE_ORDER)
 _CANCEL: Final = int(CommandKind.CANCEL_ORDER)
 _QUERY: Final = int(CommandKind.QUERY_ORDER)
-_SIDES: Final = {"1": 1, "2": 2, "5": 5}
-_USE_A_SIDE: Final = "use 1 (buy), 2 (sell), 5 (sell short)"
-_NOT_SUPPORTED: Final = frozenset((
-    15, 48, 63, 64, 65, 100, 114, 120, 121, 152, 167, 168, 192, 193, 200, 201, 202, 205, 206, 207,
-    210, 223, 224, 226, 227, 228, 231, 240, 386, 388, 389, 423, 455, 460, 461, 516, 541, 640, 667,
-    837, 841, 842, 843, 844, 846, 847, 848, 849, 854, 947, 967, 968, 1079, 1080, 1082, 1087, 1089,
-    1090, 1092, 1096, 1097, 1098, 1099, 1103, 1104, 1105, 1106, 1108, 1109, 1110, 1111, 1112, 1113,
-    1114, 1193, 1194, 1195, 1199, 1200,
-))  # fmt: skip
-"""Instructions that would change an order's behaviour, and fields that would turn its instrument
-into an option, a bond or another stock. They are rejected, never ignored."""
-_NOT_IN_ALLOCATIONS: Final = _NOT_SUPPORTED - {64}
-"""In an allocation, SettlDate(64) only reports the date that the client expects."""
+_SIDES: Final = {"1": 1, "2": 2, "5": 5, "6": 6}
+_USE_A_SIDE: Final = "use 1 (buy), 2 (sell), 5 (sell short), 6 (sell short exempt)"
+_EX_DESTINATION: Final = 100
+_CHECKED: Final = REFUSED | RESTATING | {_EX_DESTINATION}
+"""The fields that are refused unless they have the value of `_usual`."""
+_CHECKED_IN_ALLOCATIONS: Final = _CHECKED - {64, 336, 625}
+"""In an allocation, SettlDate(64) and the trading session only report what the client expects."""
 _POSS_DUP_FLAG: Final = 43
 _POSS_RESEND: Final = 97
-_IN_THE_MEMO: Final = FIX_TAGS | {_POSS_DUP_FLAG, _POSS_RESEND}
-_NOT_PLAIN: Final = _NOT_SUPPORTED | TERM_TAGS | {_POSS_DUP_FLAG}
-_AS_USUAL: Final = {63: "0", 114: "N", 121: "N", 167: "CS", 423: "2", 460: "5", 854: "0"}
-"""Accepted values that restate the default: regular settlement, shares located by the broker,
-common stock, price per share, quantity in shares."""
-_CURRENCIES: Final = (15, 120)
-"""Currency and SettlCurrency may name the currency of the exchange, and no other."""
-_CFI_CODE: Final = 461
-_COMMON_SHARES: Final = "ES"
-"""The CFICode(461) prefix of common shares (ISO 10962)."""
+_NOT_PLAIN: Final = _CHECKED | TERM_TAGS | {_POSS_DUP_FLAG}
 _MANUAL: Final = "3"
 """HandlInst(21) of a manual order."""
-_VENUE: Final = (100, 207)
-"""ExDestination and SecurityExchange may name this exchange, by its CompID, and no other."""
-_SECURITY_ID: Final = 48
-_EXCHANGE_SYMBOL: Final = "8"
-"""SecurityIDSource(22) for the exchange's symbol. The exchange has no ISINs to check other IDs."""
 _LIMITED: Final = (int(OrderType.LIMIT), int(OrderType.STOP_LIMIT))
 _DAY: Final = int(TimeInForce.DAY)
 _AT_THE_CLOSE: Final = int(TimeInForce.AT_THE_CLOSE)
-_PARTY_ROLE: Final = frozenset({452})
 _OF_AN_EARLIER_DAY: Final = (
     "TransactTime(60) is before this trading day, so this copy was not entered. The first order "
     "may have traded: check the reports of its day before you send a new order"
 )
-_LONG_PARTIES: Final = Refusal(OTHER_REASON, "The parties are too long: send fewer or shorter ones")
 
 
 class _Asked(NamedTuple):
     """The order of a D or G, or one order of an E."""
 
+    symbol: str
     side: int
     order_type: int
     time_in_force: int
@@ -229,23 +224,19 @@ def enter(message: FixMessage, seq: int, now: str, sender: Sender) -> Outcome:
     asked = _asked(message, now, sender, _DAY)
     if isinstance(asked, Refusal):
         return order_rejected(message, seq, now, sender, asked)
-    memo = _memo_of_order(message, message) if message.has_any(_IN_THE_MEMO) else b""
+    memo = _memo_of_order(message, message)
     if memo and _is_of_an_earlier_day(message, sender):  # every copy has a memo
         sender.notes.add(f"D{get(11)}", _OF_AN_EARLIER_DAY)
         return query(message, seq, now, sender)
-    if len(memo) > LONGEST_FIX_MEMO:
-        text = (
-            f"The capacity and the parties take {len(memo):,} bytes, and at most "
-            f"{LONGEST_FIX_MEMO:,} are allowed: send fewer or shorter parties"
-        )
-        return order_rejected(message, seq, now, sender, Refusal(OTHER_REASON, text))
+    if refusal := refusal_of_size(message, memo):
+        return order_rejected(message, seq, now, sender, refusal)
     command = FullEnterOrder(
         _ENTER,
         sender.session,
         seq,
         account=get(1) or sender.account,
         cl_ord_id=get(11) or "",
-        symbol=get(55) or "",
+        symbol=asked.symbol,
         side=asked.side,
         order_type=asked.order_type,
         time_in_force=asked.time_in_force,
@@ -271,14 +262,13 @@ def enter_list(message: FixMessage, seq: int, now: str, sender: Sender) -> Outco
         asked = _asked(entry, now, sender, _DAY)
         if entry.get(40) is None:
             asked = Refusal(OTHER_REASON, "OrdType(40) is missing")
-        elif len(memo) > LONGEST_FIX_MEMO:
-            asked = _LONG_PARTIES
+        asked = refusal_of_size(entry, memo) or asked
         if isinstance(asked, Refusal):
             return business_reject(message, seq, OTHER, f"ClOrdID(11) {name}: {asked.text}")
         leg = Leg(
             cl_ord_id=name,
             account=entry.get(1) or sender.account,
-            symbol=entry.get(55) or "",
+            symbol=asked.symbol,
             side=asked.side,
             order_type=asked.order_type,
             time_in_force=asked.time_in_force,
@@ -317,15 +307,9 @@ def cancel_list(message: FixMessage, seq: int, now: str, sender: Sender) -> Outc
     return (CancelList(int(CommandKind.CANCEL_LIST), sender.session, seq, message.get(66) or ""),)
 
 
-def attribution_memo(message: FixMessage) -> bytes:
-    """The capacity and the parties of an order, as its command carries them."""
-    fields = "".join(f"{tag}={value}\x01" for tag, value in message.fields if tag in FIX_TAGS)
-    return FIX_MEMO + fields.encode("latin-1")
-
-
 def _memo_of_order(order: FixMessage, message: FixMessage) -> bytes:
     """The memo of a D, or of one order of an E; empty if it needs none."""
-    memo = attribution_memo(order) if order.has_any(FIX_TAGS) else b""
+    memo = memo_of(order)
     if "Y" not in (message.get(_POSS_RESEND), message.get(_POSS_DUP_FLAG)):
         return memo
     marked = RESENT_MEMO + memo[1:]
@@ -347,13 +331,16 @@ def _asked(message: FixMessage, now: str, sender: Sender, default_time: int) -> 
         if refusal := refusal_of_age(message, now, sender):
             return refusal
         for tag, found in message.fields:
-            is_unusual = tag in _NOT_SUPPORTED and found != _usual(tag, message, sender)
-            if is_unusual and tag != 100:
+            is_unusual = tag in _CHECKED and found != _usual(tag, message, sender)
+            if is_unusual and tag != _EX_DESTINATION:
                 return not_supported(tag, found, "leave it out")
             if is_unusual and found not in DESTINATIONS:
                 return not_supported(
                     tag, found, f"leave it out, or use {' or '.join(DESTINATIONS)}"
                 )
+    symbol = _symbol(message, sender)
+    if isinstance(symbol, Refusal):
+        return symbol
     if get(21) == _MANUAL:
         return not_supported(21, _MANUAL, "use 1 or 2 (automated)")
     if side is None:
@@ -369,7 +356,9 @@ def _asked(message: FixMessage, now: str, sender: Sender, default_time: int) -> 
     elif time_in_force is None:
         return not_supported(59, get(59), f"use {' '.join(dialect.times_in_force)}")
     if not is_plain:
-        reading = read_terms(message, order_type, sender.zone)
+        reading = read_terms(
+            message, order_type, sender.zone, is_tolerant=bool(dialect.custom_tags)
+        )
         if isinstance(reading, Refusal):
             return reading
         order_type, terms = reading
@@ -385,7 +374,21 @@ def _asked(message: FixMessage, now: str, sender: Sender, default_time: int) -> 
         price = 0
     elif (price := parse_fix_price(price_text)) is None:
         return Refusal(OTHER_REASON, f"Price(44) {price_text[:40]} is not {A_PRICE}")
-    return _Asked(side, order_type, time_in_force, quantity, price, terms)
+    return _Asked(symbol, side, order_type, time_in_force, quantity, price, terms)
+
+
+def _symbol(message: FixMessage, sender: Sender) -> str | Refusal:
+    """The symbol of a request about one order."""
+    symbol = symbol_of(message, sender.isins)
+    if isinstance(symbol, str) and len(symbol) > MAX_NAME_LENGTH:  # from an ID
+        return Refusal(OTHER_REASON, f"A symbol has at most {MAX_NAME_LENGTH} characters")
+    return symbol
+
+
+def _symbol_as_sent(message: FixMessage, sender: Sender) -> str:
+    """The symbol for a request that is not refused for its other IDs."""
+    symbol = _symbol(message, sender)
+    return (message.get(55) or NO_SYMBOL) if isinstance(symbol, Refusal) else symbol
 
 
 def _is_of_an_earlier_day(message: FixMessage, sender: Sender) -> bool:
@@ -417,16 +420,14 @@ def refusal_of_age(message: FixMessage, now: str, sender: Sender) -> Refusal | N
 
 
 def _usual(tag: int, message: FixMessage, sender: Sender) -> str | None:
-    """The default value, and so the only accepted one, of a field in _NOT_SUPPORTED."""
-    if tag in _CURRENCIES:
+    """The only accepted value of a field in _CHECKED; None if it has none."""
+    if tag in CURRENCIES:
         return sender.currency
-    if tag in _VENUE:
+    if tag in (_EX_DESTINATION, SECURITY_EXCHANGE):
         return message.get(56)
-    if tag == _SECURITY_ID and message.get(22) == _EXCHANGE_SYMBOL:
-        return message.get(55)
-    if tag == _CFI_CODE and (message.get(tag) or "").startswith(_COMMON_SHARES):
+    if tag == CFI_CODE and (message.get(tag) or "").startswith(COMMON_SHARES):
         return message.get(tag)
-    return _AS_USUAL.get(tag)
+    return USUAL_VALUES.get(tag)
 
 
 def order_rejected(
@@ -445,7 +446,7 @@ def order_rejected(
         (150, "8"),
         (39, "8"),
         (1, get(1) or sender.account),
-        (55, get(55)),
+        (55, _symbol_as_sent(message, sender)),
         (54, get(54)),
         *echoed,
         (103, sender.dialect.code(103, refusal.ord_rej_reason)),
@@ -455,7 +456,9 @@ def order_rejected(
         (6, 0),
         (60, now),
     ]
-    return Answer(EXECUTION_REPORT, encode_body(fields))
+    memo = memo_of(message)
+    echo = "" if refusal_of_size(message, memo) else echo_text(memo, sender.dialect)
+    return Answer(EXECUTION_REPORT, encode_body(fields) + echo)
 
 
 def replace(message: FixMessage, seq: int, now: str, sender: Sender) -> Outcome:
@@ -465,9 +468,9 @@ def replace(message: FixMessage, seq: int, now: str, sender: Sender) -> Outcome:
         return missing_id_reject(message, seq, 41)
     cl_ord_id = get(11) or ""
     asked = _asked(message, now, sender, SAME_TIME_IN_FORCE)
-    memo = attribution_memo(message) if message.has_any(_PARTY_ROLE) else b""
-    if len(memo) > LONGEST_FIX_MEMO:
-        asked, memo = _LONG_PARTIES, b""
+    memo = memo_of(message)
+    if refusal := refusal_of_size(message, memo):
+        asked, memo = refusal, b""
     if isinstance(asked, Refusal):
         sender.notes.add(f"9{cl_ord_id}", asked.text)
         asked = _not_representable(message, sender)
@@ -480,7 +483,7 @@ def replace(message: FixMessage, seq: int, now: str, sender: Sender) -> Outcome:
         seq,
         cl_ord_id=cl_ord_id,
         orig_cl_ord_id=get(41) or "",
-        symbol=get(55) or "",
+        symbol=asked.symbol,
         side=asked.side,
         order_type=asked.order_type,
         time_in_force=asked.time_in_force,
@@ -501,7 +504,8 @@ def _not_representable(message: FixMessage, sender: Sender) -> _Asked:
     order_type = types.get(get(40) or "", 0)
     time_in_force = sender.dialect.times_in_force.get(get(59) or "", SAME_TIME_IN_FORCE)
     side = _SIDES.get(get(54) or "", 0)
-    return _Asked(side, order_type, time_in_force, NOT_REPRESENTABLE, NOT_REPRESENTABLE, None)
+    kind = _symbol_as_sent(message, sender), side, order_type, time_in_force
+    return _Asked(*kind, NOT_REPRESENTABLE, NOT_REPRESENTABLE, None)
 
 
 def cancel(message: FixMessage, seq: int, now: str, sender: Sender) -> Outcome:
@@ -509,11 +513,11 @@ def cancel(message: FixMessage, seq: int, now: str, sender: Sender) -> Outcome:
     get = message.get
     if get(41) is None:
         return missing_id_reject(message, seq, 41)
-    side = _SIDES.get(get(54) or "", 0)
+    side = SAME_SIDE if get(54) is None else _SIDES.get(get(54) or "", 0)
     if side == 0:
         sender.notes.add(f"9{get(11)}", not_supported(54, get(54), _USE_A_SIDE).text)
-    memo = attribution_memo(message) if message.has_any(_PARTY_ROLE) else b""
-    if len(memo) > LONGEST_FIX_MEMO:  # a cancel must not fail for its parties
+    memo = memo_of(message)
+    if refusal_of_size(message, memo):  # a cancel must not fail for what describes it
         memo = b""
     command = FullCancelOrder(
         _CANCEL,
@@ -521,7 +525,7 @@ def cancel(message: FixMessage, seq: int, now: str, sender: Sender) -> Outcome:
         seq,
         cl_ord_id=get(11) or "",
         orig_cl_ord_id=get(41) or "",
-        symbol=get(55) or "",
+        symbol=_symbol_as_sent(message, sender),
         side=side,
         order_id=_given_order_id(message),
         memo=memo,
@@ -551,7 +555,8 @@ def query(message: FixMessage, seq: int, now: str, sender: Sender) -> Outcome:
     if side == 0:
         return business_reject(message, seq, OTHER, not_supported(54, get(54), _USE_A_SIDE).text)
     sender.notes.add(f"I{get(11)}", get(790) or "")
-    return (QueryOrder(_QUERY, sender.session, seq, get(11) or "", get(55) or "", side),)
+    symbol = _symbol_as_sent(message, sender)
+    return (QueryOrder(_QUERY, sender.session, seq, get(11) or "", symbol, side),)
 
 
 _SIDES_OF_MANY: Final = {"1": 1, "2": 2, "5": 2, "6": 2}
@@ -724,8 +729,10 @@ def _further_account(message: FixMessage, sender: Sender) -> str:
 def allocate(message: FixMessage, seq: int, now: str, sender: Sender) -> Outcome:
     """AllocationInstruction(J)."""
     found = read_allocation(message, seq, sender.session)
+    if isinstance(symbol := symbol_of(message, sender.isins), Refusal):
+        found = Rejection.of(symbol)
     for tag, value in message.fields:
-        if tag in _NOT_IN_ALLOCATIONS and value != _usual(tag, message, sender):
+        if tag in _CHECKED_IN_ALLOCATIONS and value != _usual(tag, message, sender):
             found = Rejection.of(not_supported(tag, value, "leave it out"))
             break
     if isinstance(found, Rejection):
@@ -762,6 +769,17 @@ _THIRD_PARTY: Final = (115, 128)  # OnBehalfOfCompID, DeliverToCompID
 _MARKS: Final = frozenset((*_THIRD_PARTY, _POSS_RESEND))
 
 
+def third_party_text(message: FixMessage, sender: Sender) -> str:
+    """Text(58) if a request is from or for another firm. Some venues want the member's own name in
+    OnBehalfOfCompID(115), so a tolerant session only keeps that field."""
+    for tag in _THIRD_PARTY:
+        is_kept = tag == ON_BEHALF_OF and sender.dialect.custom_tags
+        if (value := message.get(tag)) is not None and not is_kept:
+            found = f"{FIX44.field_name(tag)} {printable(value)}"
+            return f"{found}: third-party routing is not supported"
+    return ""
+
+
 def translate(message: FixMessage, seq: int, now: str, sender: Sender) -> Outcome:
     """Translate a validated message; the arguments are those of a Handler. Returns no command for a
     message in REJECTS."""
@@ -779,9 +797,6 @@ def translate(message: FixMessage, seq: int, now: str, sender: Sender) -> Outcom
     if message.has_any(_MARKS):
         if msg_type == "D" and get(_POSS_RESEND) == "Y":
             sender.notes.copies[get(11) or ""] = seq
-        for tag in _THIRD_PARTY:
-            if (value := get(tag)) is not None:
-                found = f"{FIX44.field_name(tag)} {printable(value)}"
-                text = f"{found}: third-party routing is not supported"
-                return business_reject(message, seq, OTHER, text)
+        if text := third_party_text(message, sender):
+            return business_reject(message, seq, OTHER, text)
     return handler(message, seq, now, sender)

@@ -18,7 +18,7 @@ from replicated_exchange.gateway.fix.application.texts import money
 from replicated_exchange.matching.types import OrderType, PegType, SelfTradeAction
 from replicated_exchange.oms.calendar import Calendar
 from replicated_exchange.oms.price import HIGHEST_PRICE, format_price
-from replicated_exchange.oms.terms import Instruction, Terms
+from replicated_exchange.oms.terms import NO_TERMS, Instruction, Terms
 from replicated_exchange.oms.trading.terms_checks import HIGHEST_GROUP
 from replicated_exchange.protocols.fix import (
     FixMessage,
@@ -38,6 +38,7 @@ INCORRECT_QUANTITY: Final = 13
 OTHER_REASON: Final = 99
 
 _name: Final = FIX50SP2.field_name
+_REPLACE: Final = "G"
 _STOP: Final = int(OrderType.STOP)
 _PEGGED: Final = int(OrderType.PEGGED)
 _LAST_NS: Final = 2**63 - 1
@@ -126,6 +127,8 @@ MIDPOINT_BOOK: Final = "MIDPOINT"
 """ExDestination(100) of an order for the midpoint book, and LastMkt(30) of its reports."""
 DESTINATIONS: Final = {"SMART": Instruction.ROUTABLE, MIDPOINT_BOOK: Instruction.MIDPOINT_BOOK}
 _TRAILING: Final = "a"
+_ALWAYS_TRUE: Final = frozenset("15B")
+"""Values of ExecInst(18) that an exchange cannot fail: not held, held, and OK to cross."""
 _EXEC_INST: Final = (
     "6 (participate, do not initiate), G (all or none), and for the price R (primary peg),"
     " P (market peg), M (midpoint peg), a (trailing stop peg)"
@@ -150,13 +153,19 @@ TERM_TAGS: Final = frozenset((*_AMOUNTS, *_FIXED, *_CHOICES, 18, 432))
 """The fields that hold order terms."""
 
 
-def read_terms(message: FixMessage, order_type: int, zone: tzinfo) -> Reading | Refusal:
+def read_terms(
+    message: FixMessage, order_type: int, zone: tzinfo, *, is_tolerant: bool = False
+) -> Reading | Refusal:
     """Read the terms of a NewOrderSingle(D) or OrderCancelReplaceRequest(G).
 
     `order_type` comes from OrdType(40). A pegged order with a trailing stop peg becomes a stop
-    order.
+    order. `is_tolerant`: the session has custom tags, and may state what applies anyway.
     """
     said = {tag: value for tag, value in message.fields if tag in TERM_TAGS}
+    if is_tolerant and 18 in said:
+        said[18] = " ".join(word for word in said[18].split(" ") if word not in _ALWAYS_TRUE)
+        if not said[18]:
+            del said[18]
     destination = DESTINATIONS.get(message.get(100) or "", 0)
     if not (said or destination):
         return Reading(order_type, None)
@@ -184,6 +193,8 @@ def read_terms(message: FixMessage, order_type: int, zone: tzinfo) -> Reading | 
     if isinstance(display, Refusal):
         return display
     display_qty, display_range, instructions = display
+    if is_tolerant and display_qty == parse_quantity(message.get(38) or "") and not display_range:
+        display_qty = 0  # some venues want the field in every order, also in a market order
     instructions |= destination
     for word in words:
         instructions |= _INSTRUCTIONS.get(word, 0)
@@ -203,7 +214,8 @@ def read_terms(message: FixMessage, order_type: int, zone: tzinfo) -> Reading | 
         self_trade_action=action or (int(SelfTradeAction.CANCEL_NEWEST) if group else 0),
         expire_time_ns=amounts.get(126, amounts.get(432, 0)),
     )
-    return Reading(order_type, terms)
+    is_plain = is_tolerant and terms == NO_TERMS and message.msg_type != _REPLACE
+    return Reading(order_type, None if is_plain else terms)
 
 
 def _read_field(tag: int, text: str, amounts: dict[int, int], zone: tzinfo) -> Refusal | None:

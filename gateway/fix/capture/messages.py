@@ -8,9 +8,12 @@ and in the ExecutionReport.
 from __future__ import annotations
 
 from enum import IntEnum
+from functools import cache
 from typing import Final
 
 from replicated_exchange.gateway.fix.application.dialects import Dialect
+from replicated_exchange.gateway.fix.application.echoes import echoed_fields
+from replicated_exchange.gateway.fix.application.instruments import NO_SYMBOL
 from replicated_exchange.gateway.fix.application.terms import MIDPOINT_BOOK
 from replicated_exchange.gateway.fix.application.texts import Message
 from replicated_exchange.gateway.price_texts import price_text
@@ -24,6 +27,8 @@ from replicated_exchange.oms.events.codes import ADDING, REMOVING
 from replicated_exchange.oms.linked_orders import Link
 from replicated_exchange.oms.terms import Terms
 from replicated_exchange.protocols.fix import FixMessage, encode_body, format_utc_timestamp
+from replicated_exchange.protocols.fix_tables import parse_layout, tags_of
+from replicated_exchange.protocols.fix_validation import FixDictionary
 
 type Trade = OrderExecuted | OrderExecutedAway | ExecutionBusted
 TRADE_KINDS: Final = (
@@ -33,7 +38,7 @@ TRADE_KINDS: Final = (
 )
 
 TRADE_CAPTURE_REPORT: Final = "AE"
-NO_SYMBOL: Final = "[N/A]"
+_NO_SIDES: Final = 552
 SUCCESSFUL, OTHER_RESULT = 0, 99  # TradeRequestResult(749)
 _NEW: Final = "487=0\x01856=0\x01"  # TradeReportTransType, TradeReportType
 _CANCEL: Final = "487=1\x01856=6\x01"
@@ -97,16 +102,28 @@ def _last_market(trade: Trade) -> str:
 
 
 def _side_entry(trade: Trade, dialect: Dialect) -> str:
-    """The entry of NoSides(552). The order's fields precede the account's in FIX 4.4, and follow
-    them in FIX 5.0."""
+    """The entry of NoSides(552), with the fields that describe the order and have a place there."""
+    fields = [(54, str(trade.side)), (37, str(trade.order_id)), (11, trade.cl_ord_id)]
+    fields.append((1, trade.account))
     list_id = Link(*trade.link).list_id if trade.link else ""
-    of_order = f"37={trade.order_id}\x0111={trade.cl_ord_id}\x01"
-    of_order += f"66={list_id}\x01" if list_id else ""
-    of_account = f"1={trade.account}\x01"
+    if list_id:
+        fields.append((66, list_id))
     if trade.fee:
-        of_account += f"12={'-' if trade.fee < 0 else ''}{price_text(abs(trade.fee))}\x0113=3\x01"
-    if not dialect.components:
-        return f"54={trade.side}\x01{of_order}{of_account}"
+        fields += [(12, f"{'-' if trade.fee < 0 else ''}{price_text(abs(trade.fee))}"), (13, "3")]
     if isinstance(trade, OrderExecuted) and trade.liquidity in _AGGRESSOR:
-        of_account += f"1057={_AGGRESSOR[trade.liquidity]}\x01"
-    return f"54={trade.side}\x01{of_account}{of_order}"
+        fields.append((1057, _AGGRESSOR[trade.liquidity]))
+    own = dict(fields)
+    echoed = echoed_fields(trade.echo, dialect, TRADE_CAPTURE_REPORT)
+    fields += [(tag, value) for tag, value in echoed if tag not in own]
+    # The fields of a group have a fixed sequence, which differs between the versions.
+    places = _places_in_a_side(dialect.dictionary)
+    known = [(tag, value) for tag, value in fields if tag in places]
+    return encode_body(sorted(known, key=lambda field: places[field[0]]))
+
+
+@cache
+def _places_in_a_side(dictionary: FixDictionary) -> dict[int, int]:
+    """The fields of an inner group all have the place of that group."""
+    layout = parse_layout(dictionary.tables.messages[TRADE_CAPTURE_REPORT])
+    side = next(field.members for field in layout if field.tag == _NO_SIDES)
+    return {tag: place for place, field in enumerate(side) for tag in tags_of((field,))}

@@ -8,9 +8,9 @@ from __future__ import annotations
 
 from typing import Final, NamedTuple
 
+from replicated_exchange.gateway.fix.application.instruments import NO_SYMBOL, Isins, symbol_of
 from replicated_exchange.gateway.fix.application.terms import not_supported
 from replicated_exchange.gateway.fix.capture.messages import (
-    NO_SYMBOL,
     OTHER_RESULT,
     Trade,
     exec_type_of,
@@ -25,7 +25,6 @@ from replicated_exchange.protocols.fix_validation import FixDictionary, printabl
 _BAD_INSTRUMENT, _BAD_PARTIES, _BAD_TYPE = 1, 3, 8  # TradeRequestResult(749)
 _ALL_OR_MATCHED: Final = ("0", "1")  # TradeRequestType(569)
 _CUSTOMER_ACCOUNT: Final = "24"  # PartyRole(452)
-_EXCHANGE_SYMBOL: Final = "8"  # SecurityIDSource(22)
 _SIDES: Final = {"1": (1,), "2": (2, 5, 6), "5": (5,), "6": (6,)}
 _EXEC_TYPES: Final = ("F", "H")
 _FOLLOWED: Final = frozenset((
@@ -102,13 +101,17 @@ class Selection(NamedTuple):
         return range(start_ns, end_ns)
 
 
-def read_selection(request: FixMessage, dictionary: FixDictionary) -> Selection | Refused:
+def read_selection(
+    request: FixMessage, dictionary: FixDictionary, isins: Isins
+) -> Selection | Refused:
     """Read a validated request."""
     get = request.get
     moments = _moments(request)
     if refused := _unsupported(request, dictionary) or _wrong_period(moments):
         return refused
-    symbol = get(48) or get(55) or ""
+    symbol = symbol_of(request, isins) if get(48) else get(55) or ""
+    if not isinstance(symbol, str):
+        return Refused(_BAD_INSTRUMENT, symbol.text)
     return Selection(
         symbol="" if symbol == NO_SYMBOL else symbol,
         sides=_SIDES.get(get(54) or "", ()),
@@ -131,10 +134,6 @@ def _unsupported(request: FixMessage, dictionary: FixDictionary) -> Refused | No
     if get(569) not in _ALL_OR_MATCHED:
         advice = "use 0 (all trades) or 1 (matched trades)"
         return Refused(_BAD_TYPE, not_supported(569, get(569), advice).text)
-    names_a_symbol = get(22) == _EXCHANGE_SYMBOL and get(55) in (None, NO_SYMBOL, get(48))
-    if get(48) is not None and not names_a_symbol:
-        text = "SecurityID(48) cannot select trades; send only Symbol(55)"
-        return Refused(_BAD_INSTRUMENT, text)
     roles = [value for tag, value in request.fields if tag == 452]
     if roles != [_CUSTOMER_ACCOUNT] * request.tags.count(448):
         text = "Only parties with PartyRole(452) 24 (customer account) can select trades"

@@ -153,7 +153,7 @@ class TradeCapture:
 
     def _start(self, session: ClientSession, message: FixMessage) -> Message:
         requests = self._open.setdefault(session, {})
-        selection = read_selection(message, session.dialect.dictionary)
+        selection = read_selection(message, session.dialect.dictionary, session.sender.isins)
         if message.get(568) in requests:
             text = "TradeRequestID(568) is in use by an open request; use another ID"
             selection = Refused(OTHER_RESULT, text)

@@ -13,6 +13,7 @@ from collections.abc import Mapping
 from typing import Final
 
 from replicated_exchange.gateway.faults import Entry, State
+from replicated_exchange.gateway.fix.application import baskets
 from replicated_exchange.gateway.fix.application.reports import (
     EXECUTION_REPORT,
     ORDER_CANCEL_REJECT,
@@ -424,6 +425,8 @@ def _rejection(
         return Answer(
             REJECT, encode_body([(45, seq), (372, message.msg_type), *reason, (58, text)])
         )
+    if isinstance(message, baskets.BasketOrder):
+        return baskets.rejected(message, seq, sending_time, session.sender, Refusal(code, text))
     if message.msg_type == _ORDER:
         return order_rejected(message, seq, sending_time, session.sender, Refusal(code, text))
     # Only the state machine knows the status that an OrderCancelReject(9) must report.

@@ -18,6 +18,7 @@ from replicated_exchange.gateway.fix.session_layer.settings import (
 )
 from replicated_exchange.protocols.fix import FixMessage, format_utc_timestamp
 from replicated_exchange.protocols.fix_application import Conversation
+from replicated_exchange.protocols.fix_tolerance import CustomTags
 
 _NOTSENT_LOWAT: Final = getattr(
     socket, "TCP_NOTSENT_LOWAT", 0x201 if sys.platform == "darwin" else 25
@@ -55,6 +56,7 @@ class Login:
             max_messages_per_s=self.settings.max_messages_per_s,
             settings=self._gateway,
         )
+        self.fix.custom_tags = CustomTags.of(self.settings.custom_tags)
 
     def detach_leaving(self) -> None:
         """An earlier connection has a session of its own, so it can stay."""

@@ -15,14 +15,15 @@ from replicated_exchange.gateway.fix.partitions.merging import PartitionedDropCo
 from replicated_exchange.gateway.fix.partitions.trading import PartitionedTrading
 from replicated_exchange.gateway.metrics import Gauge
 from replicated_exchange.oms.commands import HOME
+from replicated_exchange.oms.queries.catalog import ValuesOfInstruments
 from replicated_exchange.oms.queries.instrument_names import InstrumentNames
 
 
 class _AllNames:
     """InstrumentNames of all partitions."""
 
-    def __init__(self, links: list[Link]) -> None:
-        self._names = {link: InstrumentNames(partial(self._ask, link), {}) for link in links}
+    def __init__(self, links: list[Link], query: ValuesOfInstruments) -> None:
+        self._names = {link: InstrumentNames(partial(self._ask, link), {}, query) for link in links}
         self.by_symbol = ChainMap(*(each.by_symbol for each in self._names.values()))
 
     @staticmethod
@@ -65,8 +66,8 @@ class AllPartitions(Deployment):
             )
         return usual | own
 
-    def instrument_names(self) -> InstrumentNames:
-        return cast(InstrumentNames, _AllNames(self._each))
+    def instrument_values(self, query: ValuesOfInstruments) -> InstrumentNames:
+        return cast(InstrumentNames, _AllNames(self._each, query))
 
     def has_first_answers(self) -> bool:
         """Those of the partitions that have a leader."""

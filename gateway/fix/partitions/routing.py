@@ -7,6 +7,7 @@ from collections.abc import Callable
 from typing import Final
 
 from replicated_exchange.cluster.gaps import SHARD_NUMBERS
+from replicated_exchange.gateway.fix.application.instruments import NO_SYMBOL, Isins, symbol_of
 from replicated_exchange.gateway.fix.application.requests import REQUESTS
 from replicated_exchange.oms.commands import HOME
 from replicated_exchange.protocols.fix import FixMessage
@@ -14,7 +15,6 @@ from replicated_exchange.protocols.fix import FixMessage
 _WITHOUT_SYMBOL: Final = frozenset(("K", "M", "g", "BB"))
 _OF_ONE_SYMBOL: Final = {"q": (530, "1"), "AF": (585, "1"), "x": (559, "0")}
 """The field and the value with which a request for many selects one instrument."""
-_NO_SYMBOL: Final = "[N/A]"
 _ORDER_ID_DIGITS: Final = 18
 
 INDIVISIBLE: Final = {
@@ -36,7 +36,9 @@ def is_for_all(message: FixMessage) -> bool:
     return msg_type in _WITHOUT_SYMBOL or (msg_type == "AN" and not message.get(55))
 
 
-def partitions_of(message: FixMessage, partition_of: Callable[[str], int], count: int) -> list[int]:
+def partitions_of(
+    message: FixMessage, partition_of: Callable[[str], int], count: int, isins: Isins
+) -> list[int]:
     """Those among the first `count` partitions, in their order; none if it is no request. Home
     rejects a symbol or an order of any other."""
     msg_type = message.msg_type
@@ -47,8 +49,9 @@ def partitions_of(message: FixMessage, partition_of: Callable[[str], int], count
     if msg_type in ("E", "V", "J"):
         symbols = [value for tag, value in message.fields if tag == 55]
     else:
-        symbols = [message.get(55) or message.get(48) or _NO_SYMBOL]
-    found = {partition_of(symbol) for symbol in symbols if symbol != _NO_SYMBOL}
+        named = symbol_of(message, isins)
+        symbols = [named if isinstance(named, str) else message.get(55) or NO_SYMBOL]
+    found = {partition_of(symbol) for symbol in symbols if symbol != NO_SYMBOL}
     if msg_type == "J" or not found:
         ids = (value for tag, value in message.fields if tag == 37)
         found |= {int(each) // SHARD_NUMBERS for each in ids if _is_order_id(each)}

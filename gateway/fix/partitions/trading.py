@@ -229,7 +229,8 @@ class PartitionedTrading(Backend):
 
     def _legs_of(self, session: PartitionedSession, message: FixMessage) -> tuple[Leg, ...]:
         legs = session.legs
-        return tuple(legs[n] for n in partitions_of(message, self._all.partition_of, len(legs)))
+        chosen = partitions_of(message, self._all.partition_of, len(legs), session.sender.isins)
+        return tuple(legs[number] for number in chosen)
 
     def admits(self, session: ClientSession, message: FixMessage) -> bool:
         """A Logout waits for the answers of the partitions that are available."""

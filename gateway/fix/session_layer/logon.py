@@ -11,6 +11,7 @@ from replicated_exchange.gateway.fix.session_layer.settings import (
 )
 from replicated_exchange.protocols.fix import NS_PER_SECOND, FixMessage, parse_utc_timestamp
 from replicated_exchange.protocols.fix_dictionary import FIX42, VERSIONS
+from replicated_exchange.protocols.fix_tolerance import CustomTags
 from replicated_exchange.protocols.fix_validation import printable
 
 _BY_BEGIN_STRING = {dictionary.begin_string: dictionary for dictionary in VERSIONS.values()}
@@ -38,7 +39,7 @@ def logon_problem(
         if appl_ver_id is not None:
             found += f" with DefaultApplVerID(1137) {printable(appl_ver_id)}"
         return f"{found} is not supported; use {_SUPPORTED}"
-    reject = dictionary.validate(logon)
+    reject = CustomTags.of(client.custom_tags).validate(dictionary, logon)
     if reject is not None:
         return reject.text
     tolerance_ns = gateway.sending_time_tolerance_s * NS_PER_SECOND

@@ -38,6 +38,7 @@ from replicated_exchange.protocols.fix import (
     possible_duplicate,
 )
 from replicated_exchange.protocols.fix_dictionary import FIX44, VERSIONS
+from replicated_exchange.protocols.fix_tolerance import NO_CUSTOM_TAGS
 from replicated_exchange.protocols.fix_validation import (
     FixDictionary,
     SessionReject,
@@ -336,6 +337,7 @@ class FixSession:
         self.state = SessionState.DISCONNECTED
         self.next_in = next_in
         self.dictionary = dictionary
+        self.custom_tags = NO_CUSTOM_TAGS
         self.logon: FixMessage | None = None  # not yet answered by the acceptor
         self.is_behind = False
         """Whether messages that are in the store must go out before new ones."""
@@ -719,7 +721,7 @@ class FixSession:
         msg_type = message.msg_type
         if msg_type in _ADMIN_MSG_TYPES and message.get(34) == str(self.next_in):
             self.next_in += 1
-        if msg_type == RESEND_REQUEST and self.dictionary.validate(message) is None:
+        if msg_type == RESEND_REQUEST and self._validate(message) is None:
             wanted = self._wanted(message)
             if wanted is not None and len(self._resends) < _MAX_RESEND_REQUESTS:
                 self._resends.append(wanted)
@@ -817,7 +819,7 @@ class FixSession:
         is_again = message.get(43) == "Y"
         if self._is_acceptor:
             try:
-                reject = self.dictionary.validate(message)
+                reject = self._validate(message)
                 if reject is None and is_again:
                     reject = self._possible_duplicate_problem(message)
             except Exception as error:
@@ -848,6 +850,9 @@ class FixSession:
             text = "The session is already logged on; another Logon requires ResetSeqNumFlag(141)=Y"
             self._reject(message, SessionReject(None, SessionRejectReason.OTHER, text), now_ns)
         return None
+
+    def _validate(self, message: FixMessage) -> SessionReject | None:
+        return self.custom_tags.validate(self.dictionary, message)
 
     def _is_over_limit(self, message: FixMessage, seq: int, received_ns: int) -> bool:
         """Count a message against its rate limit. Requested resends are exempt."""
@@ -931,7 +936,7 @@ class FixSession:
         is_urgent = (
             message.msg_type in (RESEND_REQUEST, LOGOUT)
             and message.get(43) != "Y"
-            and self.dictionary.validate(message) is None
+            and self._validate(message) is None
         )
         is_answered = is_urgent and message.msg_type == RESEND_REQUEST
         if is_answered:
@@ -948,7 +953,7 @@ class FixSession:
 
     def _sequence_reset(self, message: FixMessage, now_ns: int) -> None:
         """SequenceReset in reset mode: its own number does not matter."""
-        if reject := self.dictionary.validate(message):
+        if reject := self._validate(message):
             self._reject(message, reject, now_ns)
         elif (new_seq := int(message.get(36) or 0)) < self.next_in:
             text = f"NewSeqNo(36) {new_seq} is below the expected number {self.next_in}"

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from datetime import tzinfo
 from enum import StrEnum
-from typing import Annotated, Final
+from typing import Annotated, Final, TypeAlias
 
 from msgspec import Meta
 
@@ -16,6 +16,8 @@ from replicated_exchange.gateway.fix.session_layer.schedule import SessionSchedu
 from replicated_exchange.gateway.settings import ACCOUNT, ProcessSettings
 
 COMP_ID: Final = Text(20, "CLIENT1")
+CustomTag: TypeAlias = int | str
+"""The number of a tag, or "*"."""
 
 
 class FixVersion(StrEnum):
@@ -44,6 +46,9 @@ class FixClientSettings:
     certificate_name: Annotated[str, Text(253, "broker-a.example", may_be_empty=True)] = ""
     """DNS name that the client's certificate must have; "": any certificate that
     fix.tls_client_authority has signed."""
+    custom_tags: tuple[CustomTag, ...] = ()
+    """Numbers of [custom tags](../connect/fix.md#custom-tags) that the client may send, and gets
+    back in the reports of its orders; ["*"] means all. They have no effect."""
     version: FixVersion = FixVersion.FIX_4_4
     """FIX version of messages that are stored before the client's first Logon. Each Logon chooses
     the version of its connection."""

@@ -222,6 +222,7 @@ class LogRecorder:
                 str(each.version),
                 each.extension_packs,
                 tuple(sorted(each.copied_accounts)),
+                each.custom_tags,
             ).recorded()
             for name, each in self._entry.settings.sessions.items()
         }

@@ -85,10 +85,11 @@ class Client(NamedTuple):
     version: str
     extension_packs: bool
     accounts: tuple[str, ...] = ()  # of a drop copy that has only some accounts of its sessions
+    custom_tags: tuple[int | str, ...] = ()
 
     def recorded(self) -> Client:
-        """A spare of release 1652e47a fails on `accounts`, which is empty beside it."""
-        return self if self.accounts else cast("Client", self[:-1])
+        """A spare of release 1652e47a fails on the last two fields, which are empty beside it."""
+        return self if self.accounts or self.custom_tags else cast("Client", self[:-2])
 
 
 class Progress(msgspec.Struct, array_like=True, frozen=True, tag=4):

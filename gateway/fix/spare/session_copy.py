@@ -46,13 +46,14 @@ class Reporting:
     sender_comp_id: str
     kinds: Container[int]
     reporter: Reporter
-    _templates: dict[str, native.core.Templates] = field(default_factory=dict)
+    _templates: dict[tuple[object, ...], native.core.Templates] = field(default_factory=dict)
 
-    def templates(self, version: str) -> native.core.Templates:
-        if version not in self._templates:
-            made = report_templates(self.reporter, DIALECTS[version], has_notes=False)
-            self._templates[version] = made
-        return self._templates[version]
+    def templates(self, version: str, client: Client) -> native.core.Templates:
+        key = version, *client.custom_tags
+        if key not in self._templates:
+            dialect = DIALECTS[version].tolerating(client.custom_tags)
+            self._templates[key] = report_templates(self.reporter, dialect, has_notes=False)
+        return self._templates[key]
 
 
 class SessionCopy:
@@ -109,7 +110,7 @@ class SessionCopy:
             is_plain = version and not (store.numbering.is_version_open or accounts)
             if type(events) is NumberedEvents and is_plain:
                 place, last_event_seq, records, offsets, _ = native.core.fix_reports(
-                    self._how.templates(version), events, place, time_ns, sent_ns,
+                    self._how.templates(version, self.client), events, place, time_ns, sent_ns,
                     self._encoders[version].header, store.last_event_seq, store.next_out,
                     store.size, 0,
                 )  # fmt: skip
@@ -129,9 +130,8 @@ class SessionCopy:
                 version, at = version or self.client.version, format_utc_timestamp(time_ns)
                 self._mark(store.numbering._replace(version=version, is_version_open=False))
                 notes = Notes(has_extension_packs=self.client.extension_packs)
-                message = report_or_news(
-                    self._how.reporter, event, event_seq, at, DIALECTS[version], notes
-                )
+                dialect = DIALECTS[version].tolerating(self.client.custom_tags)
+                message = report_or_news(self._how.reporter, event, event_seq, at, dialect, notes)
                 sent = at if sent_ns == time_ns else format_utc_timestamp(sent_ns)
                 frame = self._encoders[version].encode(*message, store.next_out, sent)
                 self._append(frame, event_seq, is_admin=False)

@@ -14,6 +14,7 @@ enum { EVENT_SEQ = SLOTS_OF_MESSAGE - 2, TRANSACT_TIME = SLOTS_OF_MESSAGE - 1 };
 
 /* What stands for a variable in a key. Each is the start of a msgpack value that no key has. */
 enum { A_NUMBER = 0xcf, A_REBATE = 0xca, A_STR = 0xc7, A_MEMO_WITH_NAME = 0xc8, A_MEMO = 0xc9 };
+enum { A_FIX_MEMO = 0xc1 }; /* it also ends the fields of one */
 
 enum { LONGEST_BODY = 2048, USUAL_RECORD = 320 };
 
@@ -29,9 +30,36 @@ static Text name_in_memo(Text memo)
     return without_blanks((Text){memo.at + start, Py_MIN(CL_ORD_ID_SIZE, memo.size - start)});
 }
 
+/* report_templates._IN_THE_KEY */
+static bool is_in_the_key(size_t tag)
+{
+    return tag == 447 || tag == 452 || tag == 453 || tag == 802 || tag == 803 || tag == 2376;
+}
+
+/* The tags of a FIX memo go into the key, and most of its values get a slot each. Returns the next
+ * slot. The reader fails unless all fields are as the gateway writes them. */
+static size_t read_fix_memo(Reader *reader, Text memo, Message *message, size_t slot)
+{
+    const uint8_t *at = memo.at + 1, *end = memo.at + memo.size, *next;
+    add_byte_to_key(message, A_FIX_MEMO);
+    for (; at < end && end[-1] == SOH && slot < EVENT_SEQ; at = next) {
+        size_t tag;
+        Text value;
+        if ((next = split_field(at, &tag, &value)) == NULL)
+            break;
+        add_to_key(message, text_between(at, is_in_the_key(tag) ? next : value.at));
+        if (!is_in_the_key(tag))
+            set_variable(message, slot++, value, 0);
+    }
+    add_byte_to_key(message, A_FIX_MEMO);
+    if (at < end)
+        fail(reader);
+    return slot;
+}
+
 /* Numbers above 0, ASCII texts that are not empty, and memos are variables. Other values go into
- * the key as they are. */
-static void read_value(Reader *reader, Message *message, size_t slot)
+ * the key as they are. Returns the next slot. */
+static size_t read_value(Reader *reader, Message *message, size_t slot)
 {
     const uint8_t *start = reader->at;
     if (*start < 0x80 || (*start >= 0xcc && *start <= 0xcf)) {
@@ -39,27 +67,30 @@ static void read_value(Reader *reader, Message *message, size_t slot)
         message->values[slot] = (Value){NO_TEXT, number};
         message->variables |= (uint64_t)(number > 0) << slot;
         add_byte_to_key(message, number > 0 ? A_NUMBER : 0);
-        return;
+        return slot + 1;
     }
     if ((*start & 0xe0) == 0xa0 || *start == 0xd9) {
         Text text = read_str(reader);
         if (text.size > 0 && is_ascii(text)) {
             set_variable(message, slot, text, 0);
             add_byte_to_key(message, A_STR);
-            return;
+            return slot + 1;
         }
     } else if (*start == 0xc4 || *start == 0xc5) {
-        Text name = name_in_memo(read_bin(reader));
+        Text memo = read_bin(reader), name = name_in_memo(memo);
+        if (memo.size > 1 && memo.at[0] == FIX_MEMO)
+            return read_fix_memo(reader, memo, message, slot);
         if (!is_printable(name))
             fail(reader);
         if (name.size > 0)
             set_variable(message, slot, name, 0);
         add_byte_to_key(message, name.size > 0 ? A_MEMO_WITH_NAME : A_MEMO);
-        return;
+        return slot + 1;
     } else {
         skip_values(reader, 1);
     }
     add_to_key(message, text_between(start, reader->at));
+    return slot + 1;
 }
 
 /* A number below 0 in an execution is a variable, too: its amount. */
@@ -119,7 +150,7 @@ static bool take_apart(Message *message)
         else if (is_execution && starts_negative(*reader.at) && slot < EVENT_SEQ)
             read_rebate(&reader, message, slot++);
         else if (slot < EVENT_SEQ && *reader.at != 0xdc && *reader.at != 0xdd)
-            read_value(&reader, message, slot++);
+            slot = read_value(&reader, message, slot);
         else
             return false;
     }

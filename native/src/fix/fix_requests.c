@@ -3,6 +3,7 @@
  * This file takes a message apart and checks its variables. Everything else in it is part of its
  * key (gateway/templates.h), which Python has validated and translated. The rules for the fields
  * come from gateway/fix/application/request_templates.py. */
+#include "base/wire.h"
 #include "fix_frames.h"
 #include "fix_ids.h"
 #include "fix_values.h"
@@ -19,22 +20,23 @@ enum {
     QUANTITY = 'q',
     PRICE = 'p',
     ORDER_ID = 'i',
+    SYMBOL_OR_NONE = 's',
+    SECURITY_ID = 'x',
 };
 
 /* request_templates.Slot */
 enum { NO_SLOT, MSG_SEQ_NUM, SENDING_TIME, SESSION, OWN_ACCOUNT, LIST_ID };
 enum { CL_ORD_ID = LIST_ID + 1, SYMBOL, MEMO };
+enum { QUANTITY_SLOT = 12, DISPLAY_QTY_SLOT = 15 };
 enum { SLOTS_OF_ORDER = 16, ORDERS_MAX = 3 };
 
-/* oms.attribution */
-enum { FIX_MEMO = 'F', LONGEST_FIX_MEMO = 1024 };
-
-enum { TAG_DIGITS = 4, NUMBER_DIGITS = 10, ORDER_ID_DIGITS = 19 };
+enum { NUMBER_DIGITS = 10, ORDER_ID_DIGITS = 19, ISIN_LENGTH = 12 };
 
 /* request_templates.Rule */
 typedef struct {
     uint8_t kind, slot;
     uint8_t longest; /* of a text; 0: any */
+    uint8_t is_kept;
 } Rule;
 
 /* The room for the memo of each order of a message. */
@@ -74,6 +76,11 @@ static Verdict judge(Rule rule, Text text, uint64_t *number)
 {
     switch (rule.kind) {
     case CONSTANT: return IS_CONSTANT;
+    case SYMBOL_OR_NONE:
+        if (texts_equal(text, (Text){(const uint8_t *)"[N/A]", strlen("[N/A]")}))
+            return IS_CONSTANT;
+        [[fallthrough]];
+    case SECURITY_ID:
     case TEXT: return rule.longest && text.size > rule.longest ? FOR_PYTHON : IS_VARIABLE;
     case DIGITS: return parse_digits(text, NUMBER_DIGITS, number) ? IS_VARIABLE : FOR_PYTHON;
     case DECIMAL: return is_decimal(text) ? IS_VARIABLE : FOR_PYTHON;
@@ -85,23 +92,7 @@ static Verdict judge(Rule rule, Text text, uint64_t *number)
     }
 }
 
-/* Read `tag=value|` from a frame, which ends with SOH. Returns the start of the next field; NULL
- * unless the field is as protocols.fix.parse_message wants it, with a printable value. */
-static const uint8_t *split_field(const uint8_t *at, size_t *tag, Text *value)
-{
-    const uint8_t *start = at;
-    for (*tag = 0; is_digit(*at) && at - start < TAG_DIGITS; at++)
-        *tag = 10 * *tag + (size_t)(*at - '0');
-    if (*at != '=' || *tag == 0 || *start == '0')
-        return NULL;
-    start = ++at;
-    while (*at >= ' ' && *at <= '~')
-        at++;
-    *value = text_between(start, at);
-    return *at == SOH && at > start ? at + 1 : NULL;
-}
-
-/* requests.attribution_memo: append a whole field to the memo, which is made in `room`. */
+/* order_fields.memo_of: append a whole field to the memo, which is made in `room`. */
 static bool add_to_memo(Message *message, size_t slot, uint8_t *room, Text field)
 {
     size_t size = has_variable(message, slot) ? message->values[slot].text.size : 1;
@@ -113,10 +104,42 @@ static bool add_to_memo(Message *message, size_t slot, uint8_t *room, Text field
     return true;
 }
 
+/* The tags beyond the table have the rule of tag 0. */
 static Rule rule_of(const Translator *translator, size_t tag)
 {
     bool is_listed = tag < translator->rules.size / sizeof(Rule);
-    return is_listed ? ((const Rule *)translator->rules.at)[tag] : (Rule){CONSTANT, NO_SLOT, 0};
+    return ((const Rule *)translator->rules.at)[is_listed ? tag : 0];
+}
+
+/* request_templates._marked_id: put the symbol in the place of a known ISIN. While the exchange has
+ * no ISINs, any is accepted, and has no slot. The key says which case it is. */
+static void look_up_isin(Message *message, const Translator *translator, Rule *rule, Text *text)
+{
+    enum { AS_SYMBOL = 0xf0, KNOWN, UNCHECKED };
+    PyObject *symbol = NULL;
+    bool is_unchecked = text->size == ISIN_LENGTH && PyDict_GET_SIZE(translator->symbols) == 0;
+    if (text->size == ISIN_LENGTH && !is_unchecked) {
+        PyObject *isin = allocated(PyUnicode_FromStringAndSize((const char *)text->at, ISIN_LENGTH));
+        symbol = PyDict_GetItemWithError(translator->symbols, isin);
+        Py_DECREF(isin);
+    }
+    bool is_known = symbol && PyUnicode_Check(symbol) && PyUnicode_IS_ASCII(symbol) &&
+                    PyUnicode_GET_LENGTH(symbol) > 0;
+    if (is_known)
+        *text = (Text){PyUnicode_DATA(symbol), (size_t)PyUnicode_GET_LENGTH(symbol)};
+    if (is_unchecked)
+        rule->slot = NO_SLOT;
+    add_byte_to_key(message, is_known ? KNOWN : is_unchecked ? UNCHECKED : AS_SYMBOL);
+}
+
+/* terms.read_terms compares these two amounts, so the key has the result for each order. */
+static void compare_displays(Message *message)
+{
+    for (size_t first = 0; first < ORDERS_MAX * SLOTS_OF_ORDER; first += SLOTS_OF_ORDER) {
+        size_t shown = first + DISPLAY_QTY_SLOT, all = first + QUANTITY_SLOT;
+        if (has_variable(message, shown) && has_variable(message, all))
+            add_byte_to_key(message, message->values[shown].number == message->values[all].number);
+    }
 }
 
 /* The key gets a constant field whole, and of a variable one the tag and the sign. Tags that share
@@ -135,14 +158,18 @@ static bool take_apart(Message *message, const Translator *translator, Memos mem
             return false;
         Rule rule = rule_of(translator, tag);
         Verdict verdict = judge(rule, value.text, &value.number);
+        if (rule.kind == SECURITY_ID)
+            look_up_isin(message, translator, &rule, &value.text);
+        else if (rule.kind == SYMBOL_OR_NONE && verdict == IS_CONSTANT)
+            rule.slot = NO_SLOT;
         order += rule.slot == CL_ORD_ID && has_variable(message, CL_ORD_ID);
         size_t slot = rule.slot + (rule.slot < CL_ORD_ID ? 0 : order * SLOTS_OF_ORDER);
         if (verdict == FOR_PYTHON || order == ORDERS_MAX || slot >= SLOTS_OF_MESSAGE)
             return false;
-        if (rule.slot == MEMO) {
-            if (!add_to_memo(message, slot, memos[order], text_between(at, next)))
-                return false;
-        } else if (slot != NO_SLOT) {
+        if (rule.is_kept && !add_to_memo(message, MEMO + order * SLOTS_OF_ORDER, memos[order],
+                                         text_between(at, next)))
+            return false;
+        if (slot != NO_SLOT) {
             uint64_t bit = (uint64_t)1 << slot;
             if ((seen & bit) && !texts_equal(message->values[slot].text, value.text))
                 return false;
@@ -153,11 +180,14 @@ static bool take_apart(Message *message, const Translator *translator, Memos mem
         if (verdict == IS_CONSTANT) {
             add_to_key(message, text_between(at, next));
         } else {
-            bool is_negative = value.text.at[0] == '-' && rule.kind != TEXT;
-            add_byte_to_key(message, (uint8_t)(0x80 | is_negative << 6 | tag >> 8));
+            bool is_amount = rule.kind == DECIMAL || rule.kind == QUANTITY || rule.kind == PRICE;
+            bool is_negative = is_amount && value.text.at[0] == '-';
+            add_byte_to_key(message, (uint8_t)(0x80 | is_negative << 6 | tag >> 16));
+            add_byte_to_key(message, (uint8_t)(tag >> 8));
             add_byte_to_key(message, (uint8_t)tag);
         }
     }
+    compare_displays(message);
     return true;
 }
 
@@ -252,16 +282,19 @@ static bool read_name(PyObject *str, Text *name)
 
 int fix_translator(PyObject *object, void *result)
 {
-    enum { TEMPLATES, RULES, SESSION_NAME, ACCOUNT_NAME, FIELDS };
+    enum { TEMPLATES, RULES, SESSION_NAME, ACCOUNT_NAME, SYMBOLS, FIELDS };
     Translator *translator = result;
     if (!PyTuple_Check(object) || PyTuple_GET_SIZE(object) != FIELDS ||
         !Py_IS_TYPE(PyTuple_GET_ITEM(object, TEMPLATES), &TemplatesType) ||
-        !PyBytes_Check(PyTuple_GET_ITEM(object, RULES))) {
+        !PyBytes_Check(PyTuple_GET_ITEM(object, RULES)) ||
+        (size_t)PyBytes_GET_SIZE(PyTuple_GET_ITEM(object, RULES)) < sizeof(Rule) ||
+        !PyDict_CheckExact(PyTuple_GET_ITEM(object, SYMBOLS))) {
         PyErr_Format(PyExc_TypeError, "a Translator is needed, not %R", object);
         return false;
     }
     translator->templates = (Templates *)PyTuple_GET_ITEM(object, TEMPLATES);
     translator->rules = text_of_bytes(PyTuple_GET_ITEM(object, RULES));
+    translator->symbols = PyTuple_GET_ITEM(object, SYMBOLS);
     return read_name(PyTuple_GET_ITEM(object, SESSION_NAME), &translator->session) &&
            read_name(PyTuple_GET_ITEM(object, ACCOUNT_NAME), &translator->account);
 }

@@ -133,7 +133,8 @@ static Ref report_templates(Ref entry, Ref session, Ref store)
     if (!is_none(GET(session, opening)) || item_at(numbering, IS_VERSION_OPEN).object != Py_False ||
         HAS(notes, _texts) || HAS(notes, copies) || HAS(GET(session, settings), copied_accounts))
         return none(entry);
-    Ref key = TUPLE(entry, item_at(numbering, VERSION).object, Py_False);
+    Ref custom_tags = GET(GET(session, settings), custom_tags);
+    Ref key = TUPLE(entry, item_at(numbering, VERSION).object, custom_tags.object, Py_False);
     return value_for(GET(entry, _report_templates), key.object);
 }
 

@@ -5,6 +5,8 @@
 #pragma once
 
 #include "base/common.h"
+#include "fix_frames.h"
+#include "gateway/gateways.h"
 
 enum { LONGEST_VALUE = 32 };
 
@@ -33,3 +35,20 @@ uint8_t *write_average_price(uint8_t *at, uint64_t value, uint64_t quantity);
 
 /* protocols.fix.format_utc_timestamp */
 uint8_t *write_timestamp(uint8_t *at, uint64_t time_ns);
+
+/* Read `tag=value|` from bytes that end with SOH. Returns the start of the next field; NULL
+ * unless the field is as protocols.fix.parse_message wants it, with a printable value. */
+static inline const uint8_t *split_field(const uint8_t *at, size_t *tag, Text *value)
+{
+    enum { TAG_DIGITS = 5 };
+    const uint8_t *start = at;
+    for (*tag = 0; is_digit(*at) && at - start < TAG_DIGITS; at++)
+        *tag = 10 * *tag + (size_t)(*at - '0');
+    if (*at != '=' || *tag == 0 || *start == '0')
+        return NULL;
+    start = ++at;
+    while (*at >= ' ' && *at <= '~')
+        at++;
+    *value = text_between(start, at);
+    return *at == SOH && at > start ? at + 1 : NULL;
+}

@@ -31,6 +31,7 @@ typedef struct {
 typedef struct {
     Templates *templates;
     Text rules, session, account;
+    PyObject *symbols; /* by ISIN */
 } Translator;
 
 /* The state of a session (ClientSession.report_frequent), and what has been made for it. */

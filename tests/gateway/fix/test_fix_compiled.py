@@ -41,7 +41,7 @@ pytestmark = pytest.mark.skipif(not native.IS_COMPILED, reason=native.WHY_NOT)
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", seeds(range(3), in_ci=2))
 def test_valid_flow_runs_in_the_core(tmp_path, seed):
-    counters = RandomRun(tmp_path, seed, spoiled=0).play(60)
+    counters = RandomRun(tmp_path, seed, spoiled=0).play(70)
     assert counters["commands"] > 300
     assert counters["compiled_in"] > 0.95 * counters["commands"]
     assert counters["compiled_out"] > 0.99 * counters["reports"] > 1_000
@@ -167,8 +167,8 @@ def test_messages_that_all_differ_fill_no_memory():
     asked, capacity = [], 512
     templates = native.core.Templates(lambda data, _: asked.append(data), capacity)
     client, count = RandomClient(Random(1), 1, "FIX.4.4"), 20 * capacity
-    rules = bytes(3 * 34) + b"n\x01\x00" + bytes(3 * 17) + b"m\x02\x00"  # all else is constant
-    translator = templates, rules, "CLIENT1", "ACC1"
+    rules = bytes(4 * 34) + b"n\1\0\0" + bytes(4 * 17) + b"m\2\0\0"  # all else is constant
+    translator = templates, rules, "CLIENT1", "ACC1", {}
     for seq in range(1, count):
         data = order(client, seq)
         native.core.fix_commands(translator, data, 0, len(data), 1, (seq, 0, 2**62, 1, 1))

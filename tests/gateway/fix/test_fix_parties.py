@@ -97,11 +97,11 @@ def test_a_replace_and_a_cancel_record_their_own_parties_in_the_core(tmp_path):
     assert (last.kind, last.memo) == (EventKind.ORDER_CANCELED, b"")
     counters = twins.finish()
     assert min(counters["compiled_in"], counters["compiled_out"]) >= 90
-    assert b"The parties are too long" in b"".join(twins.core.stores().values())
+    assert b"that describe the order take" in b"".join(twins.core.stores().values())
 
 
 def test_the_parties_have_a_limit(tmp_path):
-    room = 1_024 - len("F448=|447=D|452=3|")
+    room = 1_024 - len("F453=1|448=|447=D|452=3|")
     orders = ([(453, 1), (448, "x" * size), (447, "D"), (452, 3)] for size in (room, room + 1))
     found, _, sent = enter(tmp_path, "FIX.4.4", *orders)
     assert [len(each["parties"][0]["id"]) for each in found] == [room]
