@@ -220,7 +220,10 @@ class Market:
         further = {"accounts": ["*"]} if population.accounts > self.clients else {}
         for number, name in enumerate(self.client_names):
             own = {"account": f"BENCH{number + 1}", "gateway": number % self.gateways + 1}
-            tables.append(toml_table("fix_sessions", comp_id=name, **own, **further))
+            tolerant = (
+                {"custom_tags": ["*"]} if Property.CUSTOM_TAGS in population.properties else {}
+            )
+            tables.append(toml_table("fix_sessions", comp_id=name, **own, **further, **tolerant))
         return tables
 
     def _cycle_members(self) -> list[str]:

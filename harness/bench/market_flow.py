@@ -46,6 +46,7 @@ class Property(StrEnum):
     INSTRUMENTS = "instruments"
     UUIDS = "uuids"
     PARTIES = "parties"
+    CUSTOM_TAGS = "custom-tags"
     DRIFT = "drift"
     REJECTIONS = "rejections"
     GTD = "gtd"
@@ -173,6 +174,7 @@ class MarketFlow:
         has = population.properties.__contains__
         self._drifts = has(Property.DRIFT)
         self._has_parties = has(Property.PARTIES)
+        self._has_custom_tags = has(Property.CUSTOM_TAGS)
         self._names_accounts = has(Property.ACCOUNTS)
         self._refused = _REJECTED + _LATE if has(Property.REJECTIONS) else 0.0
         self._gtd = _GTD / _RESTING if has(Property.GTD) else 0.0
@@ -300,7 +302,14 @@ class MarketFlow:
             parent = int(self._random() * 1_000_000)
             algorithm = _ALGORITHMS[parent % len(_ALGORITHMS)]
             body += f"21=1\x01528=A\x0158={algorithm} {parent} slice {1 + parent % 97}\x01"
-        return self._request(order, kind, Note(order.note), "D", body)
+        return self._request(order, kind, Note(order.note), "D", body + self._references(order))
+
+    def _references(self, order: Order) -> str:
+        """A second ID and two custom tags, whose values differ from order to order."""
+        if not self._has_custom_tags:
+            return ""
+        strategy = _ALGORITHMS[order.key % len(_ALGORITHMS)]
+        return f"526=P{order.key}\x019001={strategy}\x0120001=W{order.key * 7_919 % 1_000_003}\x01"
 
     def _cancel(self, order: Order, note: str) -> Request:
         name = self._population.name
@@ -320,6 +329,7 @@ class MarketFlow:
         self._open.add(order)
         book.enter(order)
         body = f"41={self._population.name(old.key)}\x01{self._terms(order)}"
+        body += self._references(order)
         return self._request(order, Kind.REPLACE, note, "G", body)
 
     def _rest(self, *, is_near: bool) -> Request:
