@@ -1,0 +1,1 @@
+"""What has crossed the connections of a FIX gateway, for `exchange sessions --messages`."""

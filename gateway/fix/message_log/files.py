@@ -1,0 +1,162 @@
+"""The files of a gateway's message log. Nothing in the exchange depends on their content.
+
+    messages/CLIENT1.log/NUMBER-TIME    the connections on which a session has logged on
+    messages/refused/NUMBER-TIME        all other connections
+
+    file    HEADER, blocks
+    block   u32 length, u32 CRC-32, entries
+    entry   u8 Kind, u64 time in ns, u32 length, bytes
+
+Numbers are little-endian. TIME is the second at which the file was started. A process never
+continues the file of an earlier one, so only the last block of a file can be torn.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+import struct
+import zlib
+from collections.abc import Iterator
+from enum import IntEnum
+from pathlib import Path
+from typing import Final, Literal, NamedTuple
+
+from replicated_exchange.gateway.fix.session_layer.store import store_path
+from replicated_exchange.protocols.fix import NS_PER_SECOND
+
+FOLDER: Final = "messages"
+HEADER: Final = b"FIX message log 1\n"
+ENTRY: Final = struct.Struct("<BQI")
+"""native/src/fix/fix_twins.c writes it, too."""
+_BLOCK: Final = struct.Struct("<II")
+_FILE_NAME: Final = re.compile("([0-9]+)-([0-9]+)")
+_NEXT_MESSAGE: Final = re.compile(rb"(?<=\x0110=[0-9]{3}\x01)(?=8=FIX)")
+
+
+class Kind(IntEnum):
+    IN = 0
+    """Received messages, or bytes that are none."""
+    OUT = 1
+    NOTE = 2
+    SENDER = 3
+    """The SenderCompID(49) that the refused connection of the following entries has named."""
+
+
+class LoggedMessage(NamedTuple):
+    """A message as it crossed the wire, which may be garbled, or a note about the connection.
+
+    Each byte of a password is `*`, and CheckSum(10) has changed by the same amount.
+    """
+
+    time_ns: int
+    direction: Literal["in", "out", "note"]
+    frame: bytes
+    note: str
+
+
+class LogFile(NamedTuple):
+    number: int
+    started_s: int
+    path: Path
+
+
+def session_folder(data_dir: Path, comp_id: str) -> Path:
+    """The folder of a session's messages in the folder of its gateway."""
+    return store_path(data_dir / FOLDER, comp_id).with_suffix(".log")
+
+
+def refused_folder(data_dir: Path) -> Path:
+    return data_dir / FOLDER / "refused"
+
+
+def files_in(folder: Path) -> list[LogFile]:
+    """Oldest first. Raises OSError."""
+    try:
+        names = filter(None, map(_FILE_NAME.fullmatch, os.listdir(folder)))
+    except FileNotFoundError, NotADirectoryError:
+        return []
+    return sorted(LogFile(int(name[1]), int(name[2]), folder / name[0]) for name in names)
+
+
+def entry(kind: Kind, time_ns: int, data: bytes) -> bytes:
+    return ENTRY.pack(kind, time_ns, len(data)) + data
+
+
+def block(entries: bytes | bytearray) -> bytes:
+    return _BLOCK.pack(len(entries), zlib.crc32(entries)) + entries
+
+
+class FolderReader:
+    """Reads one folder while a gateway writes it."""
+
+    def __init__(self, folder: Path, sender: str | None = None) -> None:
+        """With `sender`, it skips the refused connections that have named another CompID."""
+        self._folder = folder
+        self._sender = None if sender is None else sender.encode()
+        self._file: LogFile | None = None
+        self._offset: int | None = 0
+        """Of the next block in `_file`; None: its rest cannot be read."""
+        self._time_ns = 0
+
+    def poll(self) -> list[LoggedMessage]:
+        """The entries since the last call. Raises OSError."""
+        found: list[LoggedMessage] = []
+        for file in files_in(self._folder):
+            if self._file is not None and file < self._file:
+                continue
+            if file != self._file:
+                self._time_ns = max(self._time_ns, file.started_s * NS_PER_SECOND)
+                if self._file is not None and file.number > self._file.number + 1:
+                    found.append(self._note("messages were removed before they could be shown"))
+                self._file, self._offset = file, 0
+            found += self._read(file.path)
+        return found
+
+    def _read(self, path: Path) -> Iterator[LoggedMessage]:
+        if self._offset is None:
+            return
+        try:
+            with path.open("rb") as file:
+                file.seek(self._offset)
+                data = file.read()
+        except FileNotFoundError:  # the gateway has just removed it
+            return
+        at = 0
+        if self._offset == 0:
+            if len(data) < len(HEADER):
+                return
+            if not data.startswith(HEADER):
+                self._offset = None
+                yield self._note(f"{path} is damaged, or a later release has written it")
+                return
+            at = len(HEADER)
+        while at + _BLOCK.size <= len(data):
+            length, checksum = _BLOCK.unpack_from(data, at)
+            entries = data[at + _BLOCK.size : at + _BLOCK.size + length]
+            if len(entries) < length:
+                break  # it is being written, or the gateway was killed meanwhile
+            if not entries or zlib.crc32(entries) != checksum:
+                self._offset = None
+                yield self._note(f"{path} is damaged, and its further messages cannot be shown")
+                return
+            yield from self._messages(entries)
+            at += _BLOCK.size + length
+        self._offset += at
+
+    def _messages(self, entries: bytes) -> Iterator[LoggedMessage]:
+        at, is_wanted = 0, True
+        while at < len(entries):
+            kind, time_ns, length = ENTRY.unpack_from(entries, at)
+            at += ENTRY.size + length
+            data, self._time_ns = entries[at - length : at], time_ns
+            if kind == Kind.SENDER:
+                is_wanted = self._sender in (None, data)
+            elif is_wanted and kind == Kind.NOTE:
+                yield self._note(data.decode(errors="replace"))
+            elif is_wanted:
+                for frame in _NEXT_MESSAGE.split(data):
+                    yield LoggedMessage(time_ns, "in" if kind == Kind.IN else "out", frame, "")
+
+    def _note(self, text: str) -> LoggedMessage:
+        return LoggedMessage(self._time_ns, "note", b"", text)
