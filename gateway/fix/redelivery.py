@@ -29,7 +29,13 @@ from replicated_exchange.gateway.fix.session_layer.store import (
     SessionStore,
     StoredMessage,
 )
-from replicated_exchange.protocols.fix import FixEncoder, format_utc_timestamp, possible_resend
+from replicated_exchange.protocols.fix import (
+    FixEncoder,
+    format_utc_timestamp,
+    parse_message,
+    possible_resend,
+)
+from replicated_exchange.protocols.fix_dictionary import FIX50, FIX50SP1
 
 _PIECE: Final = 500
 _SAMPLE: Final = 32
@@ -77,7 +83,9 @@ class Redelivery:
         self._dialect = dialect
         self._store, self._receipt = store, receipt
         self._encoder, self._reporter = encoder, reporter
-        self._begin = f"8={dialect.dictionary.begin_string}\x01".encode()
+        self._dictionary = dialect.dictionary
+        self._begin = f"8={self._dictionary.begin_string}\x01".encode()
+        self._first_new_seq = store.next_out
         self._next_seq, self._is_complete = first_missing(store, receipt, most)
         self._file = NextFile(store)
         self._events: dict[int, tuple[int, Any]] = {}
@@ -101,12 +109,21 @@ class Redelivery:
         first, last = self._next_seq, self._next_seq + min(self.left, _PIECE) - 1
         for message in self._store.read_sent(first, last) if first <= last else ():
             if self._receipt.is_missing(message.event_seq):
-                if not (message.frame.startswith(self._begin) or message.event_seq in self._known):
+                if not (self._has_version(message) or message.event_seq in self._known):
                     wanted = message.event_seq
                     break
                 self._copy(message, sending_time)
             self._next_seq = message.seq + 1
         return wanted
+
+    def _has_version(self, message: StoredMessage) -> bool:
+        """Whether the client can take a stored report. Three versions share FIXT.1.1, and the
+        latest of them has all fields of the others."""
+        if not message.frame.startswith(self._begin):
+            return False
+        if self._dictionary not in (FIX50, FIX50SP1) or message.seq >= self._first_new_seq:
+            return True
+        return self._dictionary.validate(parse_message(message.frame)) is None
 
     def take_events(self, first: int, answer: Any) -> None:
         """Take the nodes' answer to a query for the events from number `first` on."""
@@ -116,7 +133,7 @@ class Redelivery:
 
     def _copy(self, message: StoredMessage, sending_time: str) -> None:
         event_seq, seq = message.event_seq, self._file.next_out
-        if is_copy := message.frame.startswith(self._begin):
+        if is_copy := self._has_version(message):
             frame = possible_resend(message.frame, seq, sending_time)
         elif event_seq in self._events:
             time_ns, event = self._events[event_seq]

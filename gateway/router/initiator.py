@@ -18,7 +18,6 @@ from replicated_exchange.gateway.fix.session_layer.session import (
     SessionState,
     Traffic,
 )
-from replicated_exchange.gateway.fix.session_layer.settings import FixVersion
 from replicated_exchange.gateway.router.dialect import HeaderEncoder, Symbols, header_fields
 from replicated_exchange.gateway.router.settings import VenueSettings
 from replicated_exchange.protocols.fix import (
@@ -36,7 +35,7 @@ PROBE_EVERY_NS: Final = 500 * 10**6
 LOGON_WITHIN_NS: Final = 10 * 10**9
 INTERNAL_ERROR: Final = "the router has had an internal error"
 _NUMBERS: Final = (34, 36, 7, 16, 45)
-_DEFAULT_APPL_VER_ID: Final = 1137, 9  # FIX 5.0 SP2
+_DEFAULT_APPL_VER_ID: Final = 1137
 
 logger = system.logger(__name__)
 
@@ -91,8 +90,8 @@ class Initiator:
             self.session.restart_numbers()
             fields.append((141, "Y"))
         fields += [each for each in ((553, venue.username), (554, venue.password)) if each[1]]
-        if venue.version is FixVersion.FIX_5_0SP2:
-            fields.append(_DEFAULT_APPL_VER_ID)
+        if appl_ver_id := VERSIONS[venue.version].appl_ver_id:
+            fields.append((_DEFAULT_APPL_VER_ID, appl_ver_id))
         fields += venue.logon_tags
         self._decoder, self.heard_ns = FixDecoder(), now_ns
         self.has_ended = self.has_wrong_numbers = self._awaits_probe = False

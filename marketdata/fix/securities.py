@@ -74,7 +74,7 @@ def list_fragment(
     body = f"560=0\x01393={total}\x01893={'Y' if is_last else 'N'}\x01146={len(instruments)}\x01"
     for each in instruments:
         body += _instrument(each, dictionary)
-        if dictionary is FIX50SP2:
+        if 1205 in dictionary.names:  # groups for ticks and lots
             body += f"1205=1\x011206=0\x011208={format_price(each.tick_size)}\x01"
             body += f"1234=1\x011093=2\x011231={each.lot_size}\x01"
             body += where and f"58={where}\x01"
@@ -93,7 +93,7 @@ def definition(
     body = f"323={4 if is_list and dictionary is not FIX44 else 1}\x01"
     body += f"393={total}\x01" if dictionary is FIX42 else ""
     body += _instrument(instrument, dictionary)
-    body += f"969={tick}\x01" if dictionary is FIX50SP2 else ""
+    body += f"969={tick}\x01" if 969 in dictionary.names else ""
     body += f"58=tick {tick}, lot {instrument.lot_size}{_remarks(instrument, where)}\x01"
     return body + (f"561={instrument.lot_size}\x01" if dictionary is FIX44 else "")
 

@@ -53,7 +53,7 @@ async def has_the_books_of_the_feed(local, client, *, has_all_trades):
 
 @pytest.mark.quick
 async def test_subscribers_keep_the_books_of_the_feed_while_processes_are_killed(tmp_path):
-    sessions = "".join(map(SESSION.format, (1, 2, 3)))
+    sessions = "".join(map(SESSION.format, range(1, len(VERSIONS) + 1)))
     async with embedded_exchange(tmp_path, WITH_FIX_MARKET_DATA, tls=True, more=sessions) as local:
         addresses = local.config.addresses
         clients = [await subscribed(local, f"MD{n}", name) for n, name in enumerate(VERSIONS, 1)]

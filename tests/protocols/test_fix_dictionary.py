@@ -35,6 +35,8 @@ def test_the_versions_have_their_names():
     assert {name: (d.begin_string, d.appl_ver_id) for name, d in VERSIONS.items()} == {
         "FIX.4.2": ("FIX.4.2", ""),
         "FIX.4.4": ("FIX.4.4", ""),
+        "FIX.5.0": ("FIXT.1.1", "7"),
+        "FIX.5.0SP1": ("FIXT.1.1", "8"),
         "FIX.5.0SP2": ("FIXT.1.1", "9"),
     }
     assert all(dictionary.name == name for name, dictionary in VERSIONS.items())

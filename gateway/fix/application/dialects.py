@@ -2,8 +2,7 @@
 
 A client's engine drops or rejects fields outside its version's dictionary, so reports contain none.
 A reason without a code gets the version's "other" code (99; in FIX 4.2 0 or 2, "broker / exchange
-option"), and Text(58) gives the details. Sources: the field dictionaries of FIX 4.2, 4.4 and 5.0
-SP2.
+option"), and Text(58) gives the details. Sources: the field dictionaries of FIX 4.2 to 5.0 SP2.
 """
 
 from __future__ import annotations
@@ -13,7 +12,7 @@ from typing import Final, NamedTuple
 
 from replicated_exchange.gateway.fix.application.texts import REJECT_CODES
 from replicated_exchange.matching.types import OrderType, SelfTradeAction, TimeInForce
-from replicated_exchange.protocols.fix_dictionary import FIX42, FIX44, FIX50SP2
+from replicated_exchange.protocols.fix_dictionary import FIX42, FIX44, FIX50, FIX50SP1, FIX50SP2
 from replicated_exchange.protocols.fix_tolerance import NO_CUSTOM_TAGS, CustomTags
 from replicated_exchange.protocols.fix_validation import FixDictionary
 
@@ -55,6 +54,8 @@ class Dialect(NamedTuple):
     """SelfTradeAction -> the same for self-trade prevention."""
     security_status_text: bool
     """SecurityStatus(f) has a Text(58)."""
+    snapshot_time: bool = False
+    """The extension packs add LastUpdateTime(779) to MarketDataSnapshotFullRefresh(W)."""
     highest_party_codes: tuple[int, int] = 38, 26
     """The last PartyRole(452) and the last PartySubIDType(803) of the standard."""
     custom_tags: CustomTags = NO_CUSTOM_TAGS
@@ -157,6 +158,11 @@ _FIX44: Final = Dialect(
     self_trade_reasons={int(action): 8 for action in SelfTradeAction},
     security_status_text=True,
 )
+_FIX50: Final = _FIX44._replace(dictionary=FIX50, triggered="L")
+"""Its components lack hidden orders and self-trade prevention, so its reports are those of 4.4."""
+_FIX50SP1: Final = _FIX50._replace(
+    dictionary=FIX50SP1, match_number_tag=880, highest_last_liquidity=4
+)
 _FIX50SP2: Final = _FIX44._replace(
     dictionary=FIX50SP2,
     match_number_tag=880,
@@ -164,6 +170,7 @@ _FIX50SP2: Final = _FIX44._replace(
     triggered="L",
     components=True,
     highest_party_codes=(85, 33),
+    snapshot_time=True,
     refresh_reason=14,
     self_trade_reasons={
         int(SelfTradeAction.CANCEL_NEWEST): 18,
@@ -173,4 +180,6 @@ _FIX50SP2: Final = _FIX44._replace(
     },
 )
 
-DIALECTS: Final = {dialect.dictionary.name: dialect for dialect in (_FIX42, _FIX44, _FIX50SP2)}
+DIALECTS: Final = {
+    dialect.dictionary.name: dialect for dialect in (_FIX42, _FIX44, _FIX50, _FIX50SP1, _FIX50SP2)
+}

@@ -739,7 +739,8 @@ def _book(book: BookReported, at: _Occasion) -> Message:
             (_VOLUME, f"271={day.volume}"),
         ]
     rows = [f"269={kind}\x01{row}\x01" for kind, row in entries if asked is None or kind in asked]
-    time = at.dialect.optional(779, at.transact_time) if at.notes.has_extension_packs else ""
+    has_time = at.dialect.snapshot_time and at.notes.has_extension_packs
+    time = f"779={at.transact_time}\x01" if has_time else ""
     head = f"262={book.request_id}\x0155={book.symbol}\x01{time}268={len(rows)}\x01"
     return MARKET_DATA_SNAPSHOT, head + "".join(rows)
 

@@ -25,6 +25,8 @@ class FixVersion(StrEnum):
 
     FIX_4_2 = "FIX.4.2"
     FIX_4_4 = "FIX.4.4"
+    FIX_5_0 = "FIX.5.0"
+    FIX_5_0SP1 = "FIX.5.0SP1"
     FIX_5_0SP2 = "FIX.5.0SP2"
 
 
