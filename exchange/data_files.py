@@ -30,7 +30,7 @@ KEYS_SAVED: Final = "keys-saved"
 _WRITERS: Final = {
     "node": ("node-", "audit-"),
     "witness": ("witness",),
-    "FIX gateway": ("gateway-fix", "gateway-drop-copy"),
+    "FIX gateway": ("gateway-fix", "gateway-drop-copy", "gateway-market-data"),
     "OUCH gateway": ("gateway-ouch",),
     "web gateway": ("gateway-web",),
     "router": ("gateway-router",),
@@ -254,6 +254,11 @@ KINDS: Final = (
         tuple(f"{folder}/*.sent/*.index" for folder in _FIX),
         Format.UNCHECKED,
         *_SESSIONS,
+    ),
+    Kind(
+        "the log of FIX messages in both directions",
+        tuple(f"{folder}/messages/**" for folder in (*_FIX, "gateway-market-data*")),
+        *_TRANSIENT,
     ),
     Kind(
         "earlier files of a FIX gateway with a spare",

@@ -43,7 +43,13 @@ FORBIDDEN = {
 # pysyncobj, and who measures it as it comes. And the only way to aiohttp that does not slow down
 # the start of a process; the client must leave aiohttp as its user would find it.
 HOMES = {
-    "struct": {"protocols", "cluster", "gateway.fix.session_layer", "harness.whole.disks"},
+    "struct": {
+        "protocols",
+        "cluster",
+        "gateway.fix.message_log.files",
+        "gateway.fix.session_layer",
+        "harness.whole.disks",
+    },
     "msgpack": {"cluster.codec", "native.events"},
     "msgspec": {
         "cluster.monitoring.availability",

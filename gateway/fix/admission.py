@@ -22,7 +22,9 @@ from replicated_exchange.cluster.server.admission.passwords import PasswordHash
 from replicated_exchange.cluster.server.connection_slots import eviction_candidate
 from replicated_exchange.cluster.server.limited_log import LimitedLog
 from replicated_exchange.gateway.fix.connection import Connection
+from replicated_exchange.gateway.fix.message_log.recording import MessageLog
 from replicated_exchange.gateway.fix.session_layer.logon import password_of, version_of
+from replicated_exchange.gateway.fix.session_layer.masking import without_secrets
 from replicated_exchange.gateway.fix.session_layer.session import LOGON, FixSession, Traffic
 from replicated_exchange.gateway.fix.session_layer.settings import (
     FixGatewaySettings,
@@ -33,6 +35,7 @@ from replicated_exchange.protocols.fix_validation import printable
 
 CLOSE_TIMEOUT_S: Final = 10
 """For a client to answer a Logout or to close the connection (FIX 4.4, volume 2, Logout)."""
+_STOPS: Final = "the gateway stops"
 logger = system.logger(__name__)
 _of_strangers = LimitedLog(logger)
 
@@ -79,12 +82,14 @@ class Admitted(Protocol):
 
 
 def log_logon(
-    comp_id: str, connection: Connection | None, logon: FixMessage, fix: FixSession
+    comp_id: str, connection: Connection | None, logon: FixMessage, fix: FixSession, now_ns: int
 ) -> None:
     """Log a Logon that the gateway has accepted."""
     peer = "a closed connection" if connection is None else connection.peer
     text = "%s logged on from %s with %s; the next MsgSeqNums are %d in and %d out"
     logger.info(text, comp_id, peer, version_of(logon), fix.next_in, fix.next_out)
+    if connection is not None and connection.log is not None:
+        connection.log.logged_on(comp_id, now_ns)
 
 
 def _password_of(session: Admitted) -> PasswordHash | str | None:
@@ -104,11 +109,16 @@ class ConnectionAdmission[Session: Admitted]:
     _counters: ConnectionCounters
     _clock_ns: Callable[[], int]
     connections: dict[Connection, None] = field(default_factory=dict)
+    messages: MessageLog = field(init=False)
+
+    def __post_init__(self) -> None:
+        self.messages = MessageLog(self.settings.data_dir, self.settings.kept_days)
 
     def enter(self, connection: Connection, now_ns: int) -> None:
         """Register a new connection. At the limit, close the oldest connection without a Logon from
         the address that has most of them, so idle connections cannot exhaust the limit."""
         self._counters.connections += 1
+        connection.log = self.messages.open(connection.peer, now_ns)
         if len(self.connections) >= self.settings.max_connections:
             waiting = filter(self._is_evictable, self.connections)
             oldest = eviction_candidate(waiting, lambda each: each.host)
@@ -138,7 +148,7 @@ class ConnectionAdmission[Session: Admitted]:
             return None
         comp_id = message.get(49) or ""
         session = self._sessions.get(comp_id)
-        problem = self._why_not(connection, session, message)
+        problem = without_secrets(self._why_not(connection, session, message), message)
         # Without password hashes, CompIDs can be guessed anyway.
         if problem and not any(each.password_hash for each in self.settings.sessions.values()):
             self.refuse(connection, problem, now_ns)
@@ -215,10 +225,12 @@ class ConnectionAdmission[Session: Admitted]:
         """Close a connection that has no session."""
         self._counters.connections_refused += 1
         _of_strangers.warning("connection from %s refused: %s", connection.peer, reason)
+        connection.note_end(reason, now_ns)
         connection.finish(now_ns)
 
     def on_time(self, now_ns: int) -> None:
-        """Continue waiting password checks, and enforce the timeouts for logging on and closing."""
+        """Continue waiting password checks, enforce the timeouts for logging on and closing, and
+        write the message log."""
         self._passwords.on_time()
         logon_timeout_ns = self.settings.logon_timeout_s * NS_PER_SECOND
         timed = [each for each in self.connections if each.closing_since_ns or each.session is None]
@@ -230,14 +242,29 @@ class ConnectionAdmission[Session: Admitted]:
                 self._is_evictable(connection) and now_ns - connection.opened_ns > logon_timeout_ns
             ):
                 self.refuse(connection, "no Logon within the time limit", now_ns)
+        self.messages.on_time(now_ns)
+
+    @property
+    def is_idle(self) -> bool:
+        """Whether nothing waits for on_time()."""
+        return not (self.connections or self.messages.has_work)
 
     def finish(self, now_ns: int) -> None:
         """Close every connection after its written data is sent."""
         for connection in list(self.connections):
             if not connection.closing_since_ns:
+                connection.note_end(_STOPS, now_ns)
                 connection.finish(now_ns)
 
     def abort(self) -> None:
         """Close every connection at once."""
         for connection in list(self.connections):
             connection.abort()
+
+    def close(self) -> None:
+        """Close every connection at once, and write the rest of the message log."""
+        now_ns = self._clock_ns()
+        for connection in self.connections:
+            connection.note_end(_STOPS, now_ns)
+        self.abort()
+        self.messages.close(now_ns)

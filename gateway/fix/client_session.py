@@ -351,6 +351,12 @@ class ClientSession:
         """Whether no client has logged on with this store."""
         return not (self.store.received_through or self.store.resets)
 
+    @property
+    def may_lack_reports(self) -> bool:
+        """Whether the client disputes the numbers, and has not proven that it has all reports."""
+        latest = self.store.last_event_seq, *self.store.further.values()
+        return self.receipt.is_disputed and not all(map(self.receipt.is_proven, latest))
+
     def needs_redelivery(self, logon: FixMessage) -> bool:
         """Whether a Logon restarts numbers that the exchange has broken. A client whose numbers
         start at 1 anyway, as on a new day, needs no flag for that."""
@@ -408,7 +414,7 @@ class ClientSession:
         day to day."""
         store, receipt, limit = self.store, self.receipt, self._gateway.max_backlog_messages
         first, last = store.unsent_from, store.next_out - 1
-        if receipt.is_owed:
+        if receipt.is_owed or self.may_lack_reports:
             first, _ = first_missing(store, receipt, 2 * limit)
         else:
             receipt = Receipt(lost=receipt.lost)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import socket
 from collections.abc import Callable
-from typing import Protocol
+from typing import Final, Protocol
 
 from replicated_exchange import native
 from replicated_exchange.cluster.members.access import Names
@@ -13,6 +13,7 @@ from replicated_exchange.cluster.network.tcp import TcpConnection
 from replicated_exchange.cluster.server.failures import reports_disk_errors
 from replicated_exchange.cluster.server.tls import names_of
 from replicated_exchange.gateway.fix.inbox import Inbox
+from replicated_exchange.gateway.fix.message_log.recording import ConnectionLog
 from replicated_exchange.gateway.fix.session_layer.session import FixSession, Traffic
 from replicated_exchange.protocols.fix import FixDecoder
 
@@ -33,6 +34,10 @@ _KEEPALIVE = tuple(
 """Detects a dead client machine within a minute (s, s, probes, ms). With a HeartBtInt(108) of an
 hour the session would stay occupied that long. The last option covers a client that died with
 unacknowledged data, for which Linux sends no probes."""
+_GARBLED: Final = (
+    "garbled bytes are ignored: a message starts with the tags 8, 9 and 35, has SOH behind each "
+    "field, and needs the right BodyLength(9) and CheckSum(10)"
+)
 
 
 class Endpoint(Protocol):
@@ -58,9 +63,10 @@ class Output:
     """The way of a connection's bytes to its socket. This one is direct. That of a test exchange
     damages them, and that of a gateway with a spare holds them."""
 
-    def write(self, transport: asyncio.Transport, peer: str, data: bytes, now_ns: int) -> None:
-        """Write messages for the session with the CompID `peer`."""
+    def write(self, transport: asyncio.Transport, peer: str, data: bytes, now_ns: int) -> bytes:
+        """Write messages for the session with the CompID `peer`. Returns what the socket got."""
         transport.write(data)
+        return data
 
     def defer_next_piece(self) -> bool:
         """Return True to call Connection.write_soon() later, in the place of the connection."""
@@ -82,13 +88,15 @@ class Connection(TcpConnection):
     __slots__ = (
         "_decoder", "_endpoint", "_inbox", "_is_writing_paused", "_reads_later", "_unread",
         "_writes_later", "closing_since_ns", "core_reads", "core_writes", "is_reading_paused",
-        "session",
+        "log", "session",
     )  # fmt: skip
 
     def __init__(self, endpoint: Endpoint, output: Output | None = None) -> None:
         self.output = output or Output()
         self.session: FixSession | None = None
         """The session that writes to this connection."""
+        self.log: ConnectionLog | None = None
+        """A gateway sets it when the connection opens."""
         self.is_logged_on = False
         self.was_password_checked = False
         """The Logon's password is right, or the session will report that it is wrong."""
@@ -146,6 +154,8 @@ class Connection(TcpConnection):
     def connection_lost(self, exc: Exception | None) -> None:
         self._inbox.clear()
         self._endpoint.connection_lost(self)
+        if self.log is not None:
+            self.log.lost(self._endpoint.clock_ns())
         self.transport = None
 
     def pause_writing(self) -> None:
@@ -201,6 +211,10 @@ class Connection(TcpConnection):
             self._bytes_before_logon -= len(data)
         garbled = self._decoder.garbled
         messages, count = self._decoder.split(data)
+        if self.log is not None:
+            self.log.received(data, self._received_ns)
+            if self._decoder.garbled > garbled:
+                self.log.note(_GARBLED, self._received_ns)
         traffic = self._endpoint.traffic
         traffic.garbled += self._decoder.garbled - garbled
         traffic.messages_in += count
@@ -229,11 +243,20 @@ class Connection(TcpConnection):
         data = session.data_to_send(now_ns, has_room=has_room)
         if not data:
             return
-        self.output.write(transport, session.peer, data, now_ns)
+        written = self.output.write(transport, session.peer, data, now_ns)
+        if self.log is not None:
+            self.log.sent(written, now_ns)
         # The transport reports a full buffer a turn later than we can see it.
         limit = self._endpoint.write_buffer_bytes
         if session.is_behind or transport.get_write_buffer_size() > limit:
             self._write_later()
+
+    def write_held(self, data: bytes) -> None:
+        """Write bytes that the output has held back."""
+        assert self.transport is not None, f"{self.peer} is closed"
+        self.transport.write(data)
+        if self.log is not None:
+            self.log.sent(data, self._endpoint.clock_ns())
 
     def _write_later(self) -> None:
         self._writes_later = True
@@ -250,6 +273,11 @@ class Connection(TcpConnection):
         self.flush(self._endpoint.clock_ns())
 
     # ---- ending ----
+
+    def note_end(self, reason: str, now_ns: int) -> None:
+        """Put the reason for the end of this connection into the message log."""
+        if self.log is not None:
+            self.log.ended(reason, now_ns)
 
     def finish(self, now_ns: int, *, is_logged_out: bool = False) -> None:
         """Close after the written data is sent. With `is_logged_out`, the data ends with a Logout:

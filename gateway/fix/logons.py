@@ -85,6 +85,8 @@ class Logons:
             return
         is_reset = _asks_for_reset(logon)
         problem = logon_problem(logon, session.settings, entry.settings, received_ns)
+        if problem is None and is_reset and session.may_lack_reports:
+            session.receipt.is_owed = True
         is_redelivered = problem is None and session.needs_redelivery(logon)
         if problem is None and not (is_reset or is_redelivered):
             problem = self._why_numbers_cannot_continue(session, logon)
@@ -96,9 +98,8 @@ class Logons:
         if wish is not None:
             session.cancels_on_disconnect = wish == "Y"
         if not is_reset and _number(logon, _NEXT_EXPECTED_MSG_SEQ_NUM) > session.fix.next_out:
-            # The client has messages that the store lacks, so the store has lost its end.
-            session.receipt.is_owed = True
-        if session.receipt.is_owed:
+            session.receipt.is_disputed = True
+        if session.receipt.is_owed or session.receipt.is_disputed:
             # An accepted Logon ends the store's own demand for a reset. After a crash, only this
             # file shows that reports are still owed.
             entry.receipts.write()
@@ -258,10 +259,12 @@ class Logons:
         assert logon is not None, f"{session.settings.comp_id} is opening without a Logon"
         is_redelivered = session.redelivery is not None
         is_reset = is_redelivered or _asks_for_reset(logon)
-        problem = _set_numbers(session, logon, opened.event_seq, now_ns, is_reset=is_reset)
         # The cluster may have commands of later messages than the store knows. The session must
         # not ask for those again.
         last_msg_seq_num = wire.read(SessionOpened, opened.event).last_msg_seq_num
+        problem = _set_numbers(
+            session, logon, opened.event_seq, last_msg_seq_num, now_ns, is_reset=is_reset
+        )
         ended: Ended | None
         if problem:
             ended = fix.logout(problem, now_ns)
@@ -272,7 +275,7 @@ class Logons:
             return
 
         entry.turns.set_heartbeat(session, fix.heartbeat_ns)
-        log_logon(session.settings.comp_id, connection, logon, fix)
+        log_logon(session.settings.comp_id, connection, logon, fix, now_ns)
         # 0 records that the client is logged on, so a store that ends here counts as cut.
         session.store.append_unsent(0)
         session.was_cut = False
@@ -328,7 +331,13 @@ class Logons:
 
 
 def _set_numbers(
-    session: ClientSession, logon: FixMessage, event_seq: int, now_ns: int, *, is_reset: bool
+    session: ClientSession,
+    logon: FixMessage,
+    event_seq: int,
+    last_msg_seq_num: int,
+    now_ns: int,
+    *,
+    is_reset: bool,
 ) -> str | None:
     """Give the session the numbers and the FIX version of its Logon, or return Text(58) of a
     Logout. The checks are repeated, because events have arrived since the Logon was checked."""
@@ -339,7 +348,10 @@ def _set_numbers(
         session.reset_numbers(event_seq, version, now_ns)
         return None
     problem = session.version_problem(version)  # a report may have decided the version meanwhile
-    if problem is None and version != session.version:
+    # FixSession.accept() refuses wrong numbers, and a refused Logon must not decide the version.
+    fix = session.fix
+    has_right_numbers = fix.numbers_problem(logon, last_msg_seq_num, fix.next_out) is None
+    if problem is None and has_right_numbers and version != session.version:
         session.set_version(version)
     return problem
 

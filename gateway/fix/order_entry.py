@@ -702,7 +702,7 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
     def is_idle(self) -> bool:
         """Whether no client is connected, and no store or fault waits for a tick."""
         has_faults = self.faults is not None and self.faults.active
-        return not (has_faults or self._admission.connections or self._retention.has_work)
+        return self._admission.is_idle and not (has_faults or self._retention.has_work)
 
     def on_time(self) -> None:
         """Handle heartbeats, timeouts, progress and outages. Call it TICKS_PER_S times a second."""
@@ -815,6 +815,7 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
             # The failure may have left later messages half processed.
             fix.next_in = session.store.received_through + 1
             self.log_out(session, INTERNAL_ERROR, now_ns)
+        connection.note_end(INTERNAL_ERROR, now_ns)
         connection.finish(now_ns)
 
     def _disconnect(self, session: ClientSession, ended: Ended, now_ns: int) -> None:
@@ -823,6 +824,7 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
         if connection is not None:
             self.flush(session, now_ns)
             session.note_unsent()
+            connection.note_end(ended.reason, now_ns)
             connection.finish(now_ns, is_logged_out=ended.is_logged_out)
             session.leaving = connection
         self._unbind(session, ended.reason)
@@ -948,7 +950,7 @@ class OrderEntry(BaseOrderEntry[FixGatewaySettings]):
 
     def close(self) -> None:
         """Close the stores. Everything that was sent is in them."""
-        self._admission.abort()
+        self._admission.close()
         self._capture.close()
         for session in self.sessions.values():
             self.logons.end_redelivery(session)

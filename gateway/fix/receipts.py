@@ -26,6 +26,8 @@ from replicated_exchange.protocols.fix_dictionary import VERSIONS
 
 FILE_NAME: Final = "receipts"
 _MAGIC: Final = b"FIXRECEIPTS 1"
+_DISPUTED: Final = 2
+"""In the place of `is_owed`, which is otherwise true or false."""
 _REQUEST_ID: Final = "RECEIPT-"
 
 logger = system.logger(__name__)
@@ -33,7 +35,7 @@ logger = system.logger(__name__)
 
 @dataclass(slots=True)
 class Receipt:
-    """The state of one session. The first five fields are stored."""
+    """The state of one session. The first six fields are stored."""
 
     event_seq: int = 0
     """The client has all reports up to this event, or has waived them by a reset of its own."""
@@ -46,6 +48,9 @@ class Receipt:
     """The store has reports of events between these pairs, which a restore has lost."""
     further: dict[int, int] = field(default_factory=dict)
     """For a common session, `event_seq` is that of home, and these are of the other partitions."""
+    is_disputed: bool = False
+    """The latest Logon has expected a message that the store lacks. Either the client is wrong, and
+    its next Logon continues the numbers; or the store has lost its end, and the client resets."""
     asked: int | None = None
     """The event of the latest TestRequest on this connection."""
     asked_further: dict[int, int] = field(default_factory=dict)
@@ -68,6 +73,7 @@ class Receipt:
         return not (self.is_proven(event_seq) or self.is_lost(event_seq))
 
     def logged_on(self, version: str, before_logon: int, now_ns: int) -> None:
+        self.is_disputed = False
         self.version, self.before_logon, self.before_logout = version, before_logon, 0
         self.asked, self.asked_ns, self.asked_seq = None, now_ns, 0
 
@@ -104,9 +110,13 @@ class Receipt:
         self.asked, self.asked_seq, self.before_logout = None, 0, 0
 
 
+def _owed(receipt: Receipt) -> int:
+    return _DISPUTED if receipt.is_disputed and not receipt.is_owed else receipt.is_owed
+
+
 def encoded(receipts: Mapping[str, Receipt]) -> bytes:
     rows = {
-        name: (r.event_seq, r.is_owed, r.version, r.lost, *r.further.values())
+        name: (r.event_seq, _owed(r), r.version, r.lost, *r.further.values())
         for name, r in receipts.items()
     }
     return with_checksum(_MAGIC, json.dumps(rows, separators=(",", ":")).encode())
@@ -116,10 +126,11 @@ def decoded(data: bytes) -> dict[str, Receipt]:
     """Raises ValueError."""
     return {
         name: Receipt(
-            *(seq, is_owed, version * (version in VERSIONS), [(a, b) for a, b in lost]),
+            *(seq, owed is True, version * (version in VERSIONS), [(a, b) for a, b in lost]),
             {each // SHARD_NUMBERS: each for each in more},
+            is_disputed=owed == _DISPUTED,
         )
-        for name, (seq, is_owed, version, lost, *more) in json.loads(checked(_MAGIC, data)).items()
+        for name, (seq, owed, version, lost, *more) in json.loads(checked(_MAGIC, data)).items()
     }
 
 

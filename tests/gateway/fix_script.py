@@ -73,11 +73,13 @@ from replicated_exchange.protocols.fix import (
 )
 from replicated_exchange.protocols.fix_dictionary import VERSIONS
 from replicated_exchange.protocols.fix_tolerance import is_known
+from replicated_exchange.protocols.fix_validation import FixDictionary
 
 TICK_NS = NS_PER_SECOND // 10
 TURNS_OF_TASKS = 50
 HIDDEN_TAGS = frozenset((9, 49, 56, 52, 60, 10))
 DICTIONARIES = {dictionary.begin_string: dictionary for dictionary in VERSIONS.values()}
+BY_APPL_VER_ID = {each.appl_ver_id: each for each in VERSIONS.values() if each.appl_ver_id}
 USUAL = (8, "FIX.4.4")
 NOWHERE = Address("127.0.0.1", 0)
 
@@ -147,6 +149,7 @@ class ScriptPlayer:
         self.is_staying = False
         self.begin_string = "FIX.4.4"
         self.transports: dict[str, ScriptTransport] = {}
+        self._of_fixt: dict[str, FixDictionary] = {}
         self._soon: deque[Callable[[], None]] = deque()
         self._order_entry: OrderEntry | None = None
         self._client: FakeClusterClient | None = None
@@ -416,9 +419,8 @@ class ScriptPlayer:
         data = f"8={header['8']}\x019={header['9'] or len(rest)}\x01{rest}".encode("latin-1")
         return data + f"10={check or format(check_sum(data), '03d')}\x01".encode()
 
-    def _problem_of(self, message):
+    def _problem_of(self, message, dictionary):
         """A session with custom tags also gets back what its version's reports lack."""
-        dictionary = DICTIONARIES[message.begin_string]
         session = self.settings.sessions.get(message.get(56))
         if session and session.custom_tags and message.msg_type in ("8", "9"):
             foreign = tolerant_echoes(dictionary, message.msg_type) - standard_echoes(
@@ -432,7 +434,15 @@ class ScriptPlayer:
         """Print what a client receives, after holding it against two other readers."""
         decoder = FixDecoder()
         for message in decoder.feed(data):
-            wrong = self._problem_of(message)
+            if message.get(1137):
+                self._of_fixt[name] = BY_APPL_VER_ID[message.get(1137)]
+            dictionary = DICTIONARIES.get(message.begin_string)
+            if dictionary is None:  # an unsupported version gets only its refusal
+                assert message.tags == (8, 9, 35, 49, 56, 34, 52, 58, 10), message
+                dictionary = VERSIONS["FIX.4.2"]
+            elif dictionary.appl_ver_id:
+                dictionary = self._of_fixt.get(name, dictionary)
+            wrong = self._problem_of(message, dictionary)
             assert wrong is None, f"{message}: {wrong}"
             shown = [
                 f"{tag}={value}"

@@ -81,11 +81,12 @@ class _FaultyOutput(Output):
     def __init__(self, active: Mapping[str, SessionFaults]) -> None:
         self._active = active
 
-    def write(self, transport: asyncio.Transport, peer: str, data: bytes, now_ns: int) -> None:
+    def write(self, transport: asyncio.Transport, peer: str, data: bytes, now_ns: int) -> bytes:
         faults = self._active.get(peer)
         if faults is not None and faults.damaged:
             data = faults.on_the_wire(data, format_utc_timestamp(now_ns))
         transport.write(data)
+        return data
 
 
 class FaultInjector:

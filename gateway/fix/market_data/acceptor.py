@@ -54,6 +54,7 @@ from replicated_exchange.gateway.order_entry import (
 from replicated_exchange.gateway.session_facts import FixSessionFacts
 from replicated_exchange.protocols.fix import FixMessage
 from replicated_exchange.protocols.fix_application import Application
+from replicated_exchange.protocols.fix_dictionary import FIX50SP2
 from replicated_exchange.protocols.fix_validation import printable
 
 logger = system.logger(__name__)
@@ -192,7 +193,7 @@ class Acceptor(BaseOrderEntry[FixGatewaySettings]):
         if message.msg_type in REJECTS:
             said = printable(message.get(58) or "")
             logger.warning("%s rejected message %s: %s", client.fix.peer, message.get(45), said)
-            if message.get(371) == _LAST_UPDATE_TIME and client.dictionary.appl_ver_id:
+            if message.get(371) == _LAST_UPDATE_TIME and client.dictionary is FIX50SP2:
                 client.take_other_form()
         elif is_over_limit:
             self.counters.over_limit += 1
@@ -224,7 +225,7 @@ class Acceptor(BaseOrderEntry[FixGatewaySettings]):
         ended = fix.accept(0, now_ns)
         if ended is None and is_first:
             self.counters.logons += 1
-            log_logon(fix.peer, client.connection, logon, fix)
+            log_logon(fix.peer, client.connection, logon, fix, now_ns)
             client.connection.is_logged_on = True
             client.conversation = self.application.open(client)
         return ended
@@ -232,7 +233,7 @@ class Acceptor(BaseOrderEntry[FixGatewaySettings]):
     @property
     def is_idle(self) -> bool:
         """Whether no client is connected."""
-        return not self._admission.connections
+        return self._admission.is_idle
 
     def on_time(self) -> None:
         """Heartbeats, time limits and the end of the session hours."""
@@ -281,7 +282,8 @@ class Acceptor(BaseOrderEntry[FixGatewaySettings]):
 
     def _disconnect(self, client: Client, ended: Ended, now_ns: int) -> None:
         """Send the last messages of a session that has ended and close its connection."""
-        client.flush()
+        client.connection.flush(now_ns)
+        client.connection.note_end(ended.reason, now_ns)
         client.connection.finish(now_ns, is_logged_out=ended.is_logged_out)
         self._unbind(client, ended.reason)
 
@@ -350,4 +352,4 @@ class Acceptor(BaseOrderEntry[FixGatewaySettings]):
 
     def close(self) -> None:
         """Close all connections."""
-        self._admission.abort()
+        self._admission.close()

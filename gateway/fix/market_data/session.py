@@ -89,6 +89,8 @@ class UnstoredConnection(Connection):
             return
         while data := session.data_to_send(now_ns):
             transport.write(data)
+            if self.log is not None:
+                self.log.sent(data, now_ns)
             if not session.is_behind:
                 break
         store = client.store

@@ -21,8 +21,8 @@ from collections.abc import Iterator
 from enum import IntEnum
 from pathlib import Path
 from typing import Final, Literal, NamedTuple
+from urllib.parse import quote
 
-from replicated_exchange.gateway.fix.session_layer.store import store_path
 from replicated_exchange.protocols.fix import NS_PER_SECOND
 
 FOLDER: Final = "messages"
@@ -31,7 +31,9 @@ ENTRY: Final = struct.Struct("<BQI")
 """native/src/fix/fix_twins.c writes it, too."""
 _BLOCK: Final = struct.Struct("<II")
 _FILE_NAME: Final = re.compile("([0-9]+)-([0-9]+)")
-_NEXT_MESSAGE: Final = re.compile(rb"(?<=\x0110=[0-9]{3}\x01)(?=8=FIX)")
+_FRAME: Final = re.compile(
+    rb".+?(?:\x0110=[0-9]{3}\x01|(?=8=FIX[^\x01]{0,10}\x019=[0-9])|\Z)", re.DOTALL
+)
 
 
 class Kind(IntEnum):
@@ -63,7 +65,7 @@ class LogFile(NamedTuple):
 
 def session_folder(data_dir: Path, comp_id: str) -> Path:
     """The folder of a session's messages in the folder of its gateway."""
-    return store_path(data_dir / FOLDER, comp_id).with_suffix(".log")
+    return data_dir / FOLDER / f"{quote(comp_id, safe='')}.log"
 
 
 def refused_folder(data_dir: Path) -> Path:
@@ -77,6 +79,11 @@ def files_in(folder: Path) -> list[LogFile]:
     except FileNotFoundError, NotADirectoryError:
         return []
     return sorted(LogFile(int(name[1]), int(name[2]), folder / name[0]) for name in names)
+
+
+def frames_in(data: bytes) -> list[bytes]:
+    """Cut behind each trailer and before each message. BodyLength(9) may be wrong."""
+    return _FRAME.findall(data)
 
 
 def entry(kind: Kind, time_ns: int, data: bytes) -> bytes:
@@ -155,7 +162,7 @@ class FolderReader:
             elif is_wanted and kind == Kind.NOTE:
                 yield self._note(data.decode(errors="replace"))
             elif is_wanted:
-                for frame in _NEXT_MESSAGE.split(data):
+                for frame in frames_in(data):
                     yield LoggedMessage(time_ns, "in" if kind == Kind.IN else "out", frame, "")
 
     def _note(self, text: str) -> LoggedMessage:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import hmac
 
+from replicated_exchange.gateway.fix.session_layer.masking import without_secrets
 from replicated_exchange.gateway.fix.session_layer.session import inaccurate
 from replicated_exchange.gateway.fix.session_layer.settings import (
     FixGatewaySettings,
@@ -12,20 +13,31 @@ from replicated_exchange.gateway.fix.session_layer.settings import (
 from replicated_exchange.protocols.fix import NS_PER_SECOND, FixMessage, parse_utc_timestamp
 from replicated_exchange.protocols.fix_dictionary import FIX42, VERSIONS
 from replicated_exchange.protocols.fix_tolerance import CustomTags
-from replicated_exchange.protocols.fix_validation import printable
+from replicated_exchange.protocols.fix_validation import FixDictionary, printable
 
-_BY_BEGIN_STRING = {dictionary.begin_string: dictionary for dictionary in VERSIONS.values()}
-_SUPPORTED = "FIX.4.2, FIX.4.4, or FIXT.1.1 with DefaultApplVerID(1137) 9 (FIX 5.0 SP2)"
+_SUPPORTED = (
+    "FIX.4.2, FIX.4.4, or FIXT.1.1 with DefaultApplVerID(1137) 7, 8 or 9 (FIX 5.0, SP1 or SP2)"
+)
+_WITHOUT_PASSWORD = ("FIX.4.0", "FIX.4.1", FIX42.begin_string)
+
+
+def _dictionary_of(logon: FixMessage) -> FixDictionary | None:
+    for each in VERSIONS.values():
+        if each.begin_string == logon.begin_string and each.appl_ver_id in ("", logon.get(1137)):
+            return each
+    return None
 
 
 def version_of(logon: FixMessage) -> str:
     """The FIX version of a Logon without a problem."""
-    return _BY_BEGIN_STRING[logon.begin_string].name
+    dictionary = _dictionary_of(logon)
+    assert dictionary is not None, f"{logon.begin_string} is not supported"
+    return dictionary.name
 
 
 def password_of(logon: FixMessage) -> str | None:
-    """Password(554); in FIX 4.2, which has none, RawData(96)."""
-    return logon.get(96 if logon.begin_string == FIX42.begin_string else 554)
+    """Password(554); up to FIX 4.2, which has none, RawData(96)."""
+    return logon.get(96 if logon.begin_string in _WITHOUT_PASSWORD else 554)
 
 
 def logon_problem(
@@ -33,15 +45,15 @@ def logon_problem(
 ) -> str | None:
     """The first reason why a Logon cannot be accepted, for Text(58)."""
     get = logon.get
-    dictionary, appl_ver_id = _BY_BEGIN_STRING.get(logon.begin_string), get(1137)
-    if dictionary is None or dictionary.appl_ver_id not in ("", appl_ver_id):
+    dictionary, appl_ver_id = _dictionary_of(logon), get(1137)
+    if dictionary is None:
         found = f"BeginString(8) {printable(logon.begin_string)}"
         if appl_ver_id is not None:
             found += f" with DefaultApplVerID(1137) {printable(appl_ver_id)}"
-        return f"{found} is not supported; use {_SUPPORTED}"
+        return without_secrets(f"{found} is not supported; use {_SUPPORTED}", logon)
     reject = CustomTags.of(client.custom_tags).validate(dictionary, logon)
     if reject is not None:
-        return reject.text
+        return without_secrets(reject.text, logon)
     tolerance_ns = gateway.sending_time_tolerance_s * NS_PER_SECOND
     sent_ns = parse_utc_timestamp(get(52) or "")
     if sent_ns is None or abs(now_ns - sent_ns) > tolerance_ns:

@@ -26,6 +26,7 @@ from operator import attrgetter
 from typing import Annotated, Final, NamedTuple, Protocol, TypeAlias
 
 from replicated_exchange.cluster.server import bugs
+from replicated_exchange.gateway.fix.session_layer.masking import without_secrets
 from replicated_exchange.gateway.fix.session_layer.settings import FixSettings
 from replicated_exchange.gateway.fix.session_layer.store import StoredMessage
 from replicated_exchange.protocols.fix import (
@@ -59,6 +60,9 @@ _NEVER_RESENT: Final = frozenset(
 )
 """A resend replaces these with a gap fill."""
 _ADMIN_MSG_TYPES: Final = _NEVER_RESENT | {REJECT}
+
+_UNSUPPORTED: Final = ("FIX.4.0", "FIX.4.1", "FIX.4.3", "FIX.5.0", "FIX.5.0SP1", "FIX.5.0SP2")
+"""The other BeginStrings that engines send. The last three are mistakes for FIXT.1.1."""
 
 _COUNTED_APART: Final = (TEST_REQUEST, CANCEL, "K", "q")
 """MsgTypes with a separate rate limit of the same size. A TestRequest costs a stored answer, like
@@ -472,7 +476,7 @@ class FixSession:
         reason = self.dictionary.reject_reason(reject.reason)
         if reason is not None:
             fields.append((373, reason))
-        self._send(REJECT, [*fields, (58, reject.text)], now_ns)
+        self._send(REJECT, [*fields, (58, without_secrets(reject.text, message))], now_ns)
 
     def data_to_send(self, now_ns: int, *, has_room: bool = True) -> bytes:
         """The next bytes for the socket, all of which must be in the store by now. While
@@ -588,7 +592,8 @@ class FixSession:
 
     def _ask(self, logon: FixMessage) -> Event:
         self.state = SessionState.OPENING
-        self.logon = logon if logon.begin_string in self._encoders else None
+        is_answerable = logon.begin_string in self._encoders or logon.begin_string in _UNSUPPORTED
+        self.logon = logon if is_answerable else None
         return LogonReceived(logon)
 
     def accept(
@@ -606,14 +611,10 @@ class FixSession:
         self._sent_through = answer_seq - 1
         self._is_logged_on = True
         self.is_behind = is_answer_stored
-        seq = int(logon.get(34) or 0)
-        if seq < self.next_in and logon.get(43) != "Y":
-            return self.logout(self._too_low(seq), now_ns)
-        expected_text = logon.get(789)
+        if problem := self.numbers_problem(logon, last_msg_seq_num, answer_seq):
+            return self.logout(problem, now_ns)
+        seq, expected_text = int(logon.get(34) or 0), logon.get(789)
         expected = answer_seq if expected_text is None else int(expected_text)
-        if not 1 <= expected <= answer_seq:
-            text = f"NextExpectedMsgSeqNum(789) {expected} is not between 1 and {answer_seq}"
-            return self.logout(f"{text}, the number of our next message", now_ns)
         self.heartbeat_ns = int(logon.get(108) or 0) * NS_PER_SECOND
         has_gap = self._become_active(logon, seq, now_ns)
         if is_answer_stored:
@@ -627,6 +628,19 @@ class FixSession:
             self._gap.asked(self.next_in, now_ns)
         if expected < answer_seq:
             self._resends.append((expected, answer_seq))
+        return None
+
+    def numbers_problem(
+        self, logon: FixMessage, last_msg_seq_num: int, answer_seq: int
+    ) -> str | None:
+        """Text(58) if the numbers of a Logon cannot continue those of the session."""
+        seq, next_in = int(logon.get(34) or 0), max(self.next_in, last_msg_seq_num + 1)
+        if seq < next_in and logon.get(43) != "Y":
+            return self._too_low(seq)
+        expected = int(logon.get(789) or answer_seq)
+        if not 1 <= expected <= answer_seq:
+            text = f"NextExpectedMsgSeqNum(789) {expected} is not between 1 and {answer_seq}"
+            return f"{text}, the number of our next message"
         return None
 
     def _become_active(self, logon: FixMessage, seq: int, now_ns: int) -> bool:
@@ -664,10 +678,23 @@ class FixSession:
         was_logged_on = self._is_logged_on
         self._cut_resend_from = min(dict(self._resends), default=0)
         self._resends.clear()
-        self._send(LOGOUT, [(58, text)] if text else [], now_ns)
+        if self.logon is not None and self.logon.begin_string in _UNSUPPORTED:
+            self._queue(self._foreign_logout(self.logon, text, now_ns))
+        else:
+            self._send(LOGOUT, [(58, text)] if text else [], now_ns)
         self._last_seq = self.next_out - 1 if was_logged_on else 0
         self._leave()
         return Ended(text, is_logged_out=True)
+
+    def _foreign_logout(self, logon: FixMessage, text: str, now_ns: int) -> bytes:
+        """The Logout for a Logon in an unsupported version. An engine drops a message with another
+        BeginString(8), and has other numbers for each, so this one uses none of the session's."""
+        seq = logon.get(34) or ""
+        is_number = seq.isascii() and seq.isdigit() and len(seq) <= 9
+        sending_time, _, _ = format_utc_timestamp(now_ns).partition(".")  # as before FIX 4.2
+        encoder = FixEncoder(logon.begin_string, self._comp_id, self.peer)
+        body = encode_body([(58, text)])
+        return encoder.encode(LOGOUT, body, int(seq) if is_number else 1, sending_time)
 
     def _confirm_logout(self, now_ns: int) -> Ended:
         return self.logout("", now_ns)._replace(reason="the client logged out", is_by_peer=True)

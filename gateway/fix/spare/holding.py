@@ -31,7 +31,7 @@ class HeldOutput(Output):
         if transport is None or transport.is_closing():
             return
         if ready:
-            transport.write(b"".join(ready))
+            connection.write_held(b"".join(ready))
         if 0 < self._awaited <= answered:
             self._awaited, connection.core_writes = 0, connection.is_logged_on
             if self._closes:
@@ -40,11 +40,12 @@ class HeldOutput(Output):
             self._writes_on = False
             connection.write_soon()
 
-    def write(self, transport: asyncio.Transport, peer: str, data: bytes, now_ns: int) -> None:
+    def write(self, transport: asyncio.Transport, peer: str, data: bytes, now_ns: int) -> bytes:
         if self._awaited:
             self._held.append((self._awaited, data))
-        else:
-            transport.write(data)
+            return b""
+        transport.write(data)
+        return data
 
     def defer_next_piece(self) -> bool:
         """A backlog stays in the store while its last piece is held."""

@@ -11,6 +11,38 @@ static const wide NS_PER_SECOND = 1000000000;
 enum { RUN_COUNT, RUN_LAST_NUMBER, RUN_LAST_SEQ, RUN_RECEIVED_NS };
 enum { VERSION = 0, IS_VERSION_OPEN = 3 };
 
+/* --- the message log -------------------------------------------------------------------------- */
+
+/* message_log.files.Kind, and the size of ENTRY there. */
+enum { LOGGED_IN, LOGGED_OUT };
+enum { ENTRY_BYTES = 13 };
+
+/* ConnectionLog.sent, and ConnectionLog.received for whole messages without a password. */
+static void log_messages(Ref log, uint8_t kind, Text data, wide now_ns)
+{
+    if (is_none(log))
+        return;
+    Ref pending = GET(log, pending), entries = GET(pending, entries);
+    size_t size = length_of(entries);
+    if ((wide)size >= GET_INT(pending, limit_bytes)) {
+        ADD_INT(pending, missed_bytes, data.size);
+        return;
+    }
+    if (!instance_of(entries, &PyByteArray_Type))
+        return;
+    if (PyByteArray_Resize(entries.object, (Py_ssize_t)(size + ENTRY_BYTES + data.size)) < 0) {
+        log.call->failed = true;
+        return;
+    }
+    uint8_t *at = (uint8_t *)PyByteArray_AS_STRING(entries.object) + size;
+    *at++ = kind;
+    for (int shift = 0; shift < 64; shift += 8)
+        *at++ = (uint8_t)((uint64_t)now_ns >> shift);
+    for (int shift = 0; shift < 32; shift += 8)
+        *at++ = (uint8_t)(data.size >> shift);
+    memcpy(at, data.at, data.size);
+}
+
 /* --- requests --------------------------------------------------------------------------------- */
 
 /* RateLimit._room_at */
@@ -107,8 +139,10 @@ static bool data_received(Ref connection, const Ref *values)
         !PyBytes_Check(values[0].object))
         return false;
     Ref fix = GET(connection, session), decoder = GET(connection, _decoder);
+    Ref log = GET(connection, log);
     Text data = text_of(values[0]), rest = data;
     if (is_none(fix) || !is_drained(connection, decoder) ||
+        (!is_none(log) && HAS(log, unfinished)) ||
         (wide)data.size > int_of(GLOBAL(connection, _PIECE_BYTES)))
         return false;
     Py_ssize_t count = skip_frames(&rest, (Py_ssize_t)GET_INT(decoder, _max_message_bytes));
@@ -120,6 +154,7 @@ static bool data_received(Ref connection, const Ref *values)
     Ref commands = receive_all(session, fix, data, count, int_of(now_ns));
     if (is_none(commands))
         return false;
+    log_messages(log, LOGGED_IN, data, int_of(now_ns));
     submit(entry, session, commands, count, now_ns);
     return true;
 }
@@ -330,7 +365,9 @@ static bool flush_connection(Ref connection, const Ref *values)
     PUT_INT(fix, _last_sent_ns, int_of(values[0]));
     ADD_INT(GET(fix, _traffic), messages_out, count);
     ADD_INT(fix, _sent_through, count);
-    CALL(transport, write, take_joined(GET(fix, _frames)).object);
+    Ref data = take_joined(GET(fix, _frames));
+    CALL(transport, write, data.object);
+    log_messages(GET(connection, log), LOGGED_OUT, text_of(data), int_of(values[0]));
     wide unsent = int_of(CALL(transport, get_write_buffer_size));
     if (unsent && unsent > GET_INT(GET(connection, _endpoint), write_buffer_bytes))
         CALL(connection, _write_later);

@@ -166,6 +166,49 @@ async def test_numbers_that_have_fallen_back_demand_a_reset_too(tmp_path, compla
         assert await client.everything() == [ACCEPTED, FILL]
 
 
+async def dispute(address, next_out=3):
+    ahead = ResettingClient("CLIENT1", answers=False)
+    ahead.next_out = next_out
+    await ahead.log_on(address, (789, 50), resets=False)
+    assert "(789) 50 is not between" in ahead.messages[0].get(58)
+    await ahead.drop()
+
+
+async def test_a_dispute_about_the_numbers_outlasts_a_kill(tmp_path):
+    cluster = new_cluster()
+    async with running(tmp_path, cluster) as gateway:
+        await miss_fills(gateway.address)
+        await dispute(gateway.address)
+        gateway._fix.abandon()
+    async with running(tmp_path, cluster) as gateway:
+        client = await ResettingClient("CLIENT1").log_on(gateway.address)
+        assert await client.everything() == [ACCEPTED, FILL]
+
+
+async def test_a_logon_that_continues_the_numbers_ends_the_dispute(tmp_path):
+    async with running(tmp_path, new_cluster()) as gateway:
+        await miss_fills(gateway.address)
+        await dispute(gateway.address)
+        corrected = ResettingClient("CLIENT1", answers=False)
+        corrected.next_out = 3
+        await corrected.log_on(gateway.address, (789, 5), resets=False)
+        assert corrected.messages[0].msg_type == "A"
+        await corrected.drop()
+        client = await ResettingClient("CLIENT1").log_on(gateway.address)
+        assert await client.everything() == []
+
+
+async def test_reports_of_a_service_pack_are_made_again_for_fix_5_0(tmp_path):
+    cluster = new_cluster()
+    async with running(tmp_path, cluster) as gateway:
+        await miss_fills(gateway.address, version="FIX.5.0SP2")
+    mark_as_moved(tmp_path / "CLIENT1.store", is_planned=True)
+    async with running(tmp_path, cluster) as gateway:
+        client = await ResettingClient("CLIENT1", "FIX.5.0").log_on(gateway.address)
+        assert await client.everything() == [ACCEPTED, FILL]
+        assert (client.reports[1].get(527), client.reports[1].get(880)) == ("1", None)
+
+
 async def test_reports_of_lost_events_are_not_sent(tmp_path):
     cluster = new_cluster()
     async with running(tmp_path, cluster) as gateway:
