@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import contextlib
 import os
-import select
 import sys
 from pathlib import Path
 from typing import Final
@@ -96,7 +95,7 @@ def logs(config: Config, processes: tuple[str, ...], follow: bool, lines: int) -
                     prefix = f"{plain(name):<{width}} | " if width else ""
                     print(prefix + plain(line), file=streams.stdout())
                 streams.stdout().flush()
-                if not follow or _has_reader_gone():
+                if not follow or streams.has_reader_gone():
                     return
                 system.sleep(_POLL_S)
                 for name in chosen(written() - set(readers)):
@@ -113,11 +112,3 @@ def _selects(word: str, name: str) -> bool:
     word = word.removeprefix(f"{partition}/")
     is_named = word in (partition, name.replace("node-", "node"))
     return is_named or f"{name}-".startswith(f"{word}-")
-
-
-def _has_reader_gone() -> bool:
-    """Whether stdout is a pipe whose other end was closed, as by `head`."""
-    poll = select.poll()
-    with contextlib.suppress(OSError):  # the output of an embedded command is not a file
-        poll.register(streams.stdout(), select.POLLERR | select.POLLHUP)
-    return bool(poll.poll(0))

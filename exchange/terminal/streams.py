@@ -6,6 +6,8 @@ command therefore calls neither `print` without a file nor `click.echo` (tests/t
 
 from __future__ import annotations
 
+import contextlib
+import select
 import sys
 from contextvars import ContextVar
 from typing import Any, Final, NamedTuple, TextIO
@@ -76,3 +78,11 @@ def show_help(ctx: click.Context, _: object = None, is_wanted: bool = True) -> N
     if is_wanted and not ctx.resilient_parsing:
         echo(ctx.get_help())
         ctx.exit()
+
+
+def has_reader_gone() -> bool:
+    """Whether stdout is a pipe whose other end was closed, as by `head`."""
+    poll = select.poll()
+    with contextlib.suppress(OSError):  # the output of an embedded command is not a file
+        poll.register(stdout(), select.POLLERR | select.POLLHUP)
+    return bool(poll.poll(0))

@@ -92,11 +92,14 @@ def sessions() -> None:
     "--reset", metavar="NAME", help="Restart both sequence numbers of this FIX session at 1."
 )
 @click.option(
-    "--messages", metavar="NAME", help="Print the FIX messages that were sent to this session."
+    "--messages", metavar="NAME", help="Print the FIX messages of this session, in both directions."
 )
+@click.option("--refused", is_flag=True, help="Print those of all refused FIX connections.")
 @click.option(
-    "--last", type=click.IntRange(1), help=f"With --messages: how many.  [default: {_MESSAGES}]"
+    "--last", type=click.IntRange(1), help=f"How many past lines to print.  [default: {_MESSAGES}]"
 )
+@click.option("--follow", "-f", is_flag=True, help="Go on printing new messages, until Ctrl-C.")
+@click.option("--raw", is_flag=True, help="Print whole messages as tag=value, without names.")
 @click.option("--reload", is_flag=True, hidden=True)  # a step of `exchange config apply`
 def list_sessions(
     config: Config,
@@ -104,7 +107,10 @@ def list_sessions(
     disconnect: str | None,
     reset: str | None,
     messages: str | None,
+    refused: bool,
     last: int | None,
+    follow: bool,
+    raw: bool,
     reload: bool,
 ) -> None:
     """Show the FIX and OUCH sessions: state, sequence numbers and messages.
@@ -116,23 +122,27 @@ def list_sessions(
     once. --reset also disconnects and discards the messages stored for resends: coordinate it with
     the client. `exchange config apply` changes the clients and their credentials.
 
-    --messages reads the gateway's files, so run it on the gateway's machine or in the container
-    cli. The gateway stores the messages that it sends, and not those that it receives.
+    --messages and --refused read the gateway's files, so run them on the gateway's machine, as its
+    user, or in the container cli. They show no passwords. --messages includes the refused Logons
+    that name the session. With --follow and --json, each line is one JSON object.
     """
-    if messages is not None and (reload or (disconnect, reset) != (None, None)):
-        raise click.UsageError("--messages excludes --disconnect and --reset")
-    if last is not None and messages is None:
-        raise click.UsageError("--last needs --messages NAME")
+    shows_messages = refused or messages is not None
+    if refused and messages is not None:
+        raise click.UsageError("--messages and --refused exclude each other")
+    if shows_messages and (reload or (disconnect, reset) != (None, None)):
+        raise click.UsageError("--messages and --refused exclude --disconnect and --reset")
+    if (last or follow or raw) and not shows_messages:
+        raise click.UsageError("--last, --follow and --raw need --messages NAME or --refused")
     if disconnect is not None and reset is not None:
         raise click.UsageError("--disconnect and --reset exclude each other")
     if reload and (disconnect, reset) != (None, None):
         raise click.UsageError("--reload excludes --disconnect and --reset")
-    if messages is not None:
-        from replicated_exchange.exchange.commands.users.sent_messages import (  # slow to import
+    if shows_messages:
+        from replicated_exchange.exchange.commands.users.messages import (  # slow to import
             show_messages,
         )
 
-        show_messages(config, messages, last or _MESSAGES)
+        show_messages(config, messages, last or _MESSAGES, follows=follow, is_raw=raw)
     elif reload:
         reload_here(config)
     elif disconnect is not None:
