@@ -301,7 +301,7 @@ COMMANDS = {
     "run": ("replicated_exchange.exchange.command_line.command_tree", "Run one process, for a container or a service manager."),
     "run gateway": ("replicated_exchange.exchange.commands.run", "Run a gateway."),
     "run gateway drop-copy": ("replicated_exchange.exchange.commands.run", "Run the drop copy gateway: FIX sessions that read the reports of others."),
-    "run gateway fix": ("replicated_exchange.exchange.commands.run", "Run a FIX gateway: order entry over FIX 4.2, 4.4 and 5.0 SP2."),
+    "run gateway fix": ("replicated_exchange.exchange.commands.run", "Run a FIX gateway: order entry over FIX 4.2, 4.4 and 5.0 to 5.0 SP2."),
     "run gateway market-data": ("replicated_exchange.exchange.commands.run", "Run a market-data gateway: subscriptions to books and trades over FIX."),
     "run gateway ouch": ("replicated_exchange.exchange.commands.run", "Run an OUCH gateway: order entry over OUCH 5.0 and SoupBinTCP."),
     "run gateway router": ("replicated_exchange.exchange.commands.run", "Run the router: prices and orders at other venues."),
