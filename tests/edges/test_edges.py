@@ -62,7 +62,7 @@ def test_each_fix_request_has_an_example():
     assert REQUESTS.keys() <= EXAMPLES.keys()
 
 
-@pytest.mark.parametrize("version", VERSIONS)
+@pytest.mark.parametrize("version", ["FIX.4.2", "FIX.4.4", "FIX.5.0SP2"])  # the others derive
 async def test_fix(tmp_path, version):
     async with market(tmp_path) as lab:
         addresses, chance = lab.exchange.config.addresses, Random(SEED)

@@ -85,7 +85,7 @@ async def test_subscribers_keep_the_books_of_the_feed_while_processes_are_killed
         rows = {row["comp_id"]: row for row in await local.verb("sessions")}
         assert (rows["MD1"]["version"], rows["MD1"]["subscriptions"]) == ("FIX.4.2", 5)
         metrics = await get_text(addresses.fix_market_data_http[0], "/metrics")
-        assert "exchange_fix_market_data_subscriptions 15.0" in metrics
+        assert "exchange_fix_market_data_subscriptions 25.0" in metrics
 
         await local.kill(GATEWAY)
         await wait_for(lambda: all(each.is_closed for each in clients), "they know of it", 10)
@@ -99,12 +99,12 @@ async def test_subscribers_keep_the_books_of_the_feed_while_processes_are_killed
         await client.hears("35=f|325=Y|326=2")
 
         source = local.config.source
-        source.write_text(source.read_text().replace('"MD1"', '"MD4"'))
+        source.write_text(source.read_text().replace('"MD1"', '"MD9"'))
         local.config = load(source)
         changes = (await local.verb("sessions", "--reload"))["gateways"][GATEWAY]
-        assert (changes["added"], changes["removed"]) == (["MD4"], ["MD1"])
+        assert (changes["added"], changes["removed"]) == (["MD9"], ["MD1"])
         await client.hears("35=5|58=The exchange operator has removed this session")
-        added = FixSubscriber("MD4")
+        added = FixSubscriber("MD9")
         await added.log_on(addresses.fix_market_data[0])
         for each in (client, added):
             each.close()

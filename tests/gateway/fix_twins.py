@@ -261,7 +261,7 @@ class RandomRun:
         self.twins = Twins(folder, limits, per_s) if spoiled else Twins(folder, {})
         versions = sorted(VERSIONS)
         self.clients = {
-            name: RandomClient(chance, int(name[-1]), versions[(seed + place) % 3])
+            name: RandomClient(chance, int(name[-1]), versions[(seed + place) % len(versions)])
             for place, name in enumerate((*TRADERS, *READERS))
         }
         self._ouch_number = 0

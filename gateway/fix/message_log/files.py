@@ -1,14 +1,15 @@
 """The files of a gateway's message log. Nothing in the exchange depends on their content.
 
-    messages/CLIENT1.log/NUMBER-TIME    the connections on which a session has logged on
-    messages/refused/NUMBER-TIME        all other connections
+    messages/CLIENT1.log/NUMBER-TIME-POSITION   the connections on which a session has logged on
+    messages/refused/NUMBER-TIME-POSITION       all other connections
 
     file    HEADER, blocks
-    block   u32 length, u32 CRC-32, entries
+    block   u32 length, u32 CRC-32, entries, as a Zstandard frame if Python has that module
     entry   u8 Kind, u64 time in ns, u32 length, bytes
 
-Numbers are little-endian. TIME is the second at which the file was started. A process never
-continues the file of an earlier one, so only the last block of a file can be torn.
+Numbers are little-endian. TIME is the second at which the file was started, and POSITION counts the
+bytes of all earlier files, as far as known before their compression. A process never continues the
+file of an earlier one, so only the last block of a file can be torn.
 """
 
 from __future__ import annotations
@@ -25,12 +26,21 @@ from urllib.parse import quote
 
 from replicated_exchange.protocols.fix import NS_PER_SECOND
 
+try:
+    from compression import zstd
+except ImportError:  # a Python that was built without libzstd
+    _HAS_ZSTD = False
+else:
+    _HAS_ZSTD = True
+
 FOLDER: Final = "messages"
 HEADER: Final = b"FIX message log 1\n"
 ENTRY: Final = struct.Struct("<BQI")
 """native/src/fix/fix_twins.c writes it, too."""
 _BLOCK: Final = struct.Struct("<II")
-_FILE_NAME: Final = re.compile("([0-9]+)-([0-9]+)")
+_FAST_LEVEL: Final = -1
+_ZSTD_MAGIC: Final = b"\x28\xb5\x2f\xfd"
+_FILE_NAME: Final = re.compile("([0-9]+)-([0-9]+)-([0-9]+)")
 _FRAME: Final = re.compile(
     rb".+?(?:\x0110=[0-9]{3}\x01|(?=8=FIX[^\x01]{0,10}\x019=[0-9])|\Z)", re.DOTALL
 )
@@ -60,6 +70,7 @@ class LoggedMessage(NamedTuple):
 class LogFile(NamedTuple):
     number: int
     started_s: int
+    position: int
     path: Path
 
 
@@ -78,7 +89,9 @@ def files_in(folder: Path) -> list[LogFile]:
         names = filter(None, map(_FILE_NAME.fullmatch, os.listdir(folder)))
     except FileNotFoundError, NotADirectoryError:
         return []
-    return sorted(LogFile(int(name[1]), int(name[2]), folder / name[0]) for name in names)
+    return sorted(
+        LogFile(int(name[1]), int(name[2]), int(name[3]), folder / name[0]) for name in names
+    )
 
 
 def frames_in(data: bytes) -> list[bytes]:
@@ -90,8 +103,11 @@ def entry(kind: Kind, time_ns: int, data: bytes) -> bytes:
     return ENTRY.pack(kind, time_ns, len(data)) + data
 
 
-def block(entries: bytes | bytearray) -> bytes:
-    return _BLOCK.pack(len(entries), zlib.crc32(entries)) + entries
+def block(entries: bytes) -> bytes:
+    """The stores have each report already, and without compression the log would double the
+    gateway's writes."""
+    packed = zstd.compress(entries, _FAST_LEVEL) if _HAS_ZSTD else entries
+    return _BLOCK.pack(len(packed), zlib.crc32(packed)) + packed
 
 
 class FolderReader:
@@ -140,14 +156,19 @@ class FolderReader:
             at = len(HEADER)
         while at + _BLOCK.size <= len(data):
             length, checksum = _BLOCK.unpack_from(data, at)
-            entries = data[at + _BLOCK.size : at + _BLOCK.size + length]
-            if len(entries) < length:
+            packed = data[at + _BLOCK.size : at + _BLOCK.size + length]
+            if len(packed) < length:
                 break  # it is being written, or the gateway was killed meanwhile
-            if not entries or zlib.crc32(entries) != checksum:
+            if not packed or zlib.crc32(packed) != checksum:
                 self._offset = None
                 yield self._note(f"{path} is damaged, and its further messages cannot be shown")
                 return
-            yield from self._messages(entries)
+            is_compressed = packed.startswith(_ZSTD_MAGIC)
+            if is_compressed and not _HAS_ZSTD:
+                self._offset = None
+                yield self._note(f"{path} needs a Python with the module compression.zstd")
+                return
+            yield from self._messages(zstd.decompress(packed) if is_compressed else packed)
             at += _BLOCK.size + length
         self._offset += at
 

@@ -39,12 +39,16 @@ from replicated_exchange.gateway.fix.session_layer.masking import SIGNS_OF_SECRE
 from replicated_exchange.protocols.fix import NS_PER_SECOND
 
 KEPT_BYTES: Final = 16 << 20
-"""Of one session, and of all refused connections together."""
+"""Of one session, and of all refused connections together. It counts before compression, so that it
+also bounds the work of a reader."""
 _FILE_BYTES: Final = 2 << 20
 _FILES_MAX: Final = 400
 """Each day and each start of the gateway begin a file."""
 PENDING_BYTES: Final = 1 << 20
-"""Messages that wait for the next tick, of one session. This also bounds the time that it takes."""
+"""Messages that wait for the next tick, of one session."""
+BYTES_PER_S: Final = 512 << 10
+"""Of one session, once a burst has used up PENDING_BYTES. Without this limit, compressing and
+writing would take a large part of a busy gateway's time."""
 _BEFORE_LOGON_BYTES: Final = 32 << 10
 _UNFINISHED_BYTES: Final = 64 << 10
 _FREE_BYTES_MIN: Final = 64 << 20
@@ -65,11 +69,13 @@ _warnings = LimitedLog(system.logger(__name__))
 class Pending:
     """Entries that are not written yet. The twins of a connection append to them, too."""
 
-    __slots__ = ("entries", "limit_bytes", "missed_bytes")
+    __slots__ = ("entries", "limit_bytes", "missed_bytes", "notes_limit_bytes")
 
     def __init__(self, limit_bytes: int) -> None:
         self.entries = bytearray()
         self.limit_bytes = limit_bytes
+        """Further messages are skipped while `entries` has this size."""
+        self.notes_limit_bytes = 2 * limit_bytes
         self.missed_bytes = 0
 
     def take(self, now_ns: int) -> bytes:
@@ -153,7 +159,7 @@ class ConnectionLog:
 
     def note(self, text: str, now_ns: int) -> None:
         """Notes have room beside too many messages."""
-        if len(self.pending.entries) < 2 * self.pending.limit_bytes:
+        if len(self.pending.entries) < self.pending.notes_limit_bytes:
             self.pending.entries += entry(Kind.NOTE, now_ns, text.encode())
 
     def logged_on(self, comp_id: str, now_ns: int) -> None:
@@ -161,7 +167,7 @@ class ConnectionLog:
         if not self.is_logged_on:
             self.is_logged_on = True
             earlier, self.pending = self.pending.take(now_ns), self._log.join(self, comp_id)
-            if len(self.pending.entries) < 2 * self.pending.limit_bytes:
+            if len(self.pending.entries) < self.pending.notes_limit_bytes:
                 self.pending.entries += earlier
             else:
                 self.pending.missed_bytes += len(earlier)
@@ -192,15 +198,19 @@ class _Folder:
         self._file: LogFile | None = None
         self._size = 0
         self._lost_bytes = 0
+        self._written_ns = 0
 
     def write(self, now_ns: int) -> None:
         """Append the pending entries, or drop them if the disk fails."""
-        entries = self.pending.take(now_ns)
+        pending, entries = self.pending, self.pending.take(now_ns)
+        earned = max(0, now_ns - self._written_ns) * BYTES_PER_S // NS_PER_SECOND
+        pending.limit_bytes = min(PENDING_BYTES, pending.limit_bytes - len(entries) + earned)
+        self._written_ns = now_ns
         lost = b""
         if self._lost_bytes:
             lost = _missing(self._lost_bytes, "the disk was full or has failed", now_ns)
         try:
-            self._append(block(lost + entries), now_ns // NS_PER_SECOND)
+            self._append(lost + entries, now_ns // NS_PER_SECOND)
             self._lost_bytes = 0
         except OSError as error:
             if not self._lost_bytes:
@@ -208,17 +218,17 @@ class _Folder:
             self._file = None  # it may end with a part of the block
             self._lost_bytes += len(entries)
 
-    def _append(self, data: bytes, now_s: int) -> None:
-        file, flags = self._file, os.O_WRONLY | os.O_APPEND
+    def _append(self, entries: bytes, now_s: int) -> None:
+        file, data, flags = self._file, block(entries), os.O_WRONLY | os.O_APPEND
         if file is None or self._size >= _FILE_BYTES or not 0 <= now_s - file.started_s < _DAY_S:
-            file = self._file = self._next_file(now_s, len(data))
+            file = self._file = self._next_file(now_s)
             data, flags, self._size = HEADER + data, flags | os.O_CREAT | os.O_EXCL, 0
         # Thousands of sessions must not keep a descriptor each.
         with open(os.open(file.path, flags, PRIVATE), "wb") as output:
             output.write(data)
-        self._size += len(data)
+        self._size += max(len(data), len(entries))
 
-    def _next_file(self, now_s: int, first_bytes: int) -> LogFile:
+    def _next_file(self, now_s: int) -> LogFile:
         """Make room for one more file."""
         make_folder(self._path.parent, _PRIVATE_FOLDER)
         make_folder(self._path, _PRIVATE_FOLDER)
@@ -227,14 +237,17 @@ class _Folder:
         files = files_in(self._path)
         if files and files[-1].path.stat().st_size <= len(HEADER):  # of a write that has failed
             files.pop().path.unlink()
-        # The last block of a file may be as large as all pending entries.
-        total = max(first_bytes, _FILE_BYTES + 2 * PENDING_BYTES)
-        for count, file in enumerate(reversed(files), 2):
-            total += file.path.stat().st_size
-            if total > KEPT_BYTES or count > _FILES_MAX:
+        number, position = 1, 0
+        if files:
+            last = files[-1]
+            size = self._size if last == self._file else last.path.stat().st_size
+            number, position = last.number + 1, last.position + size
+        # The last block of the new file may be as large as all pending entries.
+        end = position + _FILE_BYTES + 2 * PENDING_BYTES
+        for file in files:
+            if end - file.position > KEPT_BYTES or number - file.number >= _FILES_MAX:
                 file.path.unlink()
-        number = files[-1].number + 1 if files else 1
-        return LogFile(number, now_s, self._path / f"{number:06d}-{now_s}")
+        return LogFile(number, now_s, position, self._path / f"{number:06d}-{now_s}-{position}")
 
 
 class MessageLog:
@@ -281,7 +294,8 @@ class MessageLog:
         return bool(self._untidy or self._with_entries())
 
     def _with_entries(self) -> list[_Folder]:
-        return [each for each in (self._refused, *self._sessions.values()) if each.pending.entries]
+        folders = self._refused, *self._sessions.values()
+        return [each for each in folders if each.pending.entries or each.pending.missed_bytes]
 
     def on_time(self, now_ns: int) -> None:
         """Write the entries of some sessions, in turn, and remove some that are too old."""

@@ -29,7 +29,7 @@ SIGNS_OF_SECRETS: Final = tuple(
 _SECRET: Final = f"(?:{'|'.join(map(str, SECRET_TAGS))})="
 _INSIDE_LOGON_FIELD: Final = re.compile(_SECRET)
 """A delimiter may be missing, or may be another character."""
-_INSIDE_FIELD: Final = re.compile(f"(?<![0-9]){_SECRET}")
+_INSIDE_FIELD: Final = re.compile(f"(?<![0-9])0*{_SECRET}")
 _TAG: Final = re.compile("([0-9]{1,9})=")
 _HEAD: Final = re.compile("8=FIX[^\x01]{0,10}\x019=[0-9]+\x0135=[0-9A-Za-z]{1,2}\x01")
 _TRAILER: Final = re.compile(rb"\x0110=([01][0-9]{2}|2[0-4][0-9]|25[0-5])\x01\Z")
@@ -44,6 +44,8 @@ def masked(frame: bytes) -> bytes:
     """
     text = frame.decode("latin-1")
     is_logon = not _HEAD.match(text) or any(each in text for each in _OF_LOGONS)
+    if not (is_logon or _INSIDE_FIELD.search(text)):
+        return frame
     fields: list[str] = []
     data_tag = data_length = at = 0
     while at <= len(text):

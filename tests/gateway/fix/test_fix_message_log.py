@@ -10,7 +10,7 @@ from fix_script import ScriptPlayer
 from hypothesis import given
 from hypothesis import strategies as st
 
-from replicated_exchange.gateway.fix.message_log import recording
+from replicated_exchange.gateway.fix.message_log import files, recording
 from replicated_exchange.gateway.fix.message_log.files import (
     HEADER,
     FolderReader,
@@ -132,9 +132,11 @@ def test_a_refused_logon_is_kept_apart_with_its_reason(tmp_path, sent, name, rea
 def test_no_password_reaches_the_disk_or_the_log(tmp_path, caplog, lines):
     caplog.set_level("INFO")
     ScriptPlayer(tmp_path).play([*lines, "advance 11", "stop"])
-    logged = b"".join(each.frame for each in of_session(tmp_path) + of_refused(tmp_path))
+    entries = of_session(tmp_path) + of_refused(tmp_path)
+    logged = b"".join(each.frame for each in entries)
     assert b"*******" in logged
-    assert b"ter2" not in on_disk(tmp_path)
+    assert b"ter2" not in on_disk(tmp_path) + logged
+    assert "ter2" not in "".join(each.note for each in entries)
     assert "ter2" not in caplog.text
 
 
@@ -173,25 +175,43 @@ def test_an_endless_message_is_cut_and_the_next_one_is_logged(tmp_path):
     connection.received(frame("0"), NOW_NS)
     log.close(NOW_NS)
     assert summary(of_session(tmp_path)[2:]) == ["in garbled", "in 0"]
-    assert b"qq" not in on_disk(tmp_path)
+    assert b"qq" not in of_session(tmp_path)[2].frame
 
 
 def test_each_log_has_a_bound_and_strangers_displace_no_session(tmp_path):
     log, large = MessageLog(tmp_path, 0), frame("B", f"58={'x' * 8_000}|")
     quiet, busy = logged_on(log), logged_on(log, "CLIENT2")
     quiet.sent(frame("0"), NOW_NS)
-    for _ in range(20):
+    for number in range(20):
         for _ in range(140):
             stranger = log.open("127.0.0.1:6", NOW_NS)
             stranger.sent(large, NOW_NS)
             stranger.ended("unknown", NOW_NS)
             stranger.lost(NOW_NS)
             busy.sent(large, NOW_NS)
-        log.on_time(NOW_NS)
+        log.on_time(NOW_NS + 3 * number * NS_PER_SECOND)
     for folder in (refused_folder(tmp_path), session_folder(tmp_path, "CLIENT2")):
-        assert recording.KEPT_BYTES // 2 < len(on_disk(folder)) <= recording.KEPT_BYTES
-        assert "bytes are not in this log" in FolderReader(folder).poll()[-1].note
+        entries = FolderReader(folder).poll()
+        size = sum(len(each.frame) for each in entries)
+        assert recording.KEPT_BYTES // 2 < size <= recording.KEPT_BYTES
+        assert "bytes are not in this log" in entries[-1].note
     assert summary(of_session(tmp_path)) == ["connected", "in A", "out 0"]
+
+
+def test_a_lasting_flood_is_logged_at_a_bounded_rate_beside_a_whole_session(tmp_path):
+    log, large = MessageLog(tmp_path, 0), frame("B", f"58={'x' * 8_000}|")
+    calm, busy = logged_on(log), logged_on(log, "CLIENT2")
+    for tick in range(50):
+        for connection in (*[calm] * 6, *[busy] * 40):
+            connection.sent(large, NOW_NS)
+        log.on_time(NOW_NS + tick * NS_PER_SECOND // 10)
+    busy.ended("the reason", NOW_NS)
+    log.close(NOW_NS + 5 * NS_PER_SECOND)
+    assert [each.frame for each in of_session(tmp_path)[2:]] == [large] * 300
+    entries = of_session(tmp_path, "CLIENT2")
+    size = sum(len(each.frame) for each in entries)
+    assert 0 < size - 5 * recording.BYTES_PER_S < 2 * recording.PENDING_BYTES
+    assert entries[-1].note.endswith("the reason")
 
 
 @pytest.mark.usefixtures("both_ways")
@@ -231,6 +251,19 @@ def test_trading_continues_while_the_log_cannot_be_written(tmp_path, monkeypatch
     assert "the disk was full or has failed" in note.note
     assert summary(messages) == ["in D", "out 8"]
     assert len(files_in(session_folder(tmp_path, "CLIENT1"))) == 1
+
+
+def test_a_python_without_zstd_writes_plain_blocks(tmp_path, monkeypatch):
+    for has_zstd in (True, False):
+        monkeypatch.setattr(files, "_HAS_ZSTD", has_zstd)
+        log = MessageLog(tmp_path, 0)
+        logged_on(log)
+        log.close(NOW_NS)
+    note, *entries = of_session(tmp_path)
+    assert "compression.zstd" in note.note
+    assert summary(entries) == ["connected", "in A"]
+    monkeypatch.undo()
+    assert summary(of_session(tmp_path)) == ["connected", "in A"] * 2
 
 
 def test_only_the_owner_reads_it_and_a_probe_leaves_nothing(tmp_path):
