@@ -158,10 +158,13 @@ _FIX44: Final = Dialect(
     self_trade_reasons={int(action): 8 for action in SelfTradeAction},
     security_status_text=True,
 )
-_FIX50: Final = _FIX44._replace(dictionary=FIX50, triggered="L")
+_FIX50: Final = _FIX44._replace(dictionary=FIX50, triggered="L", highest_party_codes=(78, 32))
 """Its components lack hidden orders and self-trade prevention, so its reports are those of 4.4."""
 _FIX50SP1: Final = _FIX50._replace(
-    dictionary=FIX50SP1, match_number_tag=880, highest_last_liquidity=4
+    dictionary=FIX50SP1,
+    match_number_tag=880,
+    highest_last_liquidity=4,
+    highest_party_codes=(81, 33),
 )
 _FIX50SP2: Final = _FIX44._replace(
     dictionary=FIX50SP2,
