@@ -10,7 +10,7 @@
     <maven.compiler.release>25</maven.compiler.release>
     <project.build.sourceEncoding>UTF-8</project.build.sourceEncoding>
     <aeron.version>1.51.0</aeron.version>
-    <quickfixj.version>3.0.0</quickfixj.version>
+    <quickfixj.version>3.0.2</quickfixj.version>
   </properties>
 
   <dependencies>
