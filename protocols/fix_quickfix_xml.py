@@ -7,13 +7,19 @@ messages, and FIX.5.0SP2 has the application messages.
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Iterable
 from typing import Final, NamedTuple
 from xml.etree.ElementTree import Element, SubElement, indent, tostring
 
-from replicated_exchange.protocols import fix42_tables, fix44_tables, fix50sp2_tables
-from replicated_exchange.protocols.fix_dictionary import VERSIONS
-from replicated_exchange.protocols.fix_tables import LayoutField, VersionTables, parse_layout
+from replicated_exchange.protocols.fix42_tables import SESSION_MESSAGES
+from replicated_exchange.protocols.fix_dictionary import FIX42, FIX44, FIX50SP2
+from replicated_exchange.protocols.fix_tables import LayoutField, parse_layout, tags_of
+from replicated_exchange.protocols.fix_tolerance import (
+    NO_CUSTOM_TAGS,
+    CustomTags,
+    order_layout,
+    tolerant,
+)
 from replicated_exchange.protocols.fix_validation import APPL_VER_ID, FixDictionary
 from replicated_exchange.protocols.fix_values import value_name
 
@@ -21,16 +27,16 @@ TRANSPORT: Final = "FIXT.1.1"
 
 
 class _File(NamedTuple):
-    tables: VersionTables
+    dictionary: FixDictionary
     has_session_layer: bool = True
     has_application_layer: bool = True
 
 
 _FILES: Final = {
-    "FIX.4.2": _File(fix42_tables.TABLES),
-    "FIX.4.4": _File(fix44_tables.TABLES),
-    "FIX.5.0SP2": _File(fix50sp2_tables.TABLES, has_session_layer=False),
-    TRANSPORT: _File(fix50sp2_tables.TABLES, has_application_layer=False),
+    "FIX.4.2": _File(FIX42),
+    "FIX.4.4": _File(FIX44),
+    "FIX.5.0SP2": _File(FIX50SP2, has_session_layer=False),
+    TRANSPORT: _File(FIX50SP2, has_application_layer=False),
 }
 DICTIONARY_NAMES: Final = tuple(_FILES)
 
@@ -40,21 +46,41 @@ _DEFAULT_APPL_VER_ID: Final = 1137
 _SOMETIMES_OMITTED: Final = frozenset({("W", 779)})
 """(MsgType, tag) of required fields that the exchange does not send to every session:
 LastUpdateTime(779) depends on the setting extension_packs."""
+_NEW_ORDER_LIST: Final = "E"
+_NO_ORDERS: Final = 73
+_REPORTS: Final = ("8", "9")
+_VALUE_CHECKS: Final = parse_layout("1868(1869 1870)")
+"""The only repeating group among the custom tags whose layout is known."""
+_NAMES_OF_EXTENSIONS: Final = {
+    522: "OwnerType",
+    1815: "TradingCapacity",
+    1868: "NoValueChecks",
+    1869: "ValueCheckType",
+    1870: "ValueCheckAction",
+    2404: "ComplianceText",
+}
 _WORD_START: Final = re.compile(r"(?<=[a-z0-9])(?=[A-Z])|(?<=[A-Z])(?=[A-Z][a-z])")
 
 
-def quickfix_dictionary(name: str, custom_tags: Collection[int] = ()) -> str:
-    """The XML of one of DICTIONARY_NAMES. Each message gets `custom_tags` as optional strings."""
-    tables, has_session_layer, has_application_layer = _FILES[name]
-    dictionary = VERSIONS[tables.name]
+def quickfix_dictionary(name: str, custom_tags: CustomTags = NO_CUSTOM_TAGS) -> str:
+    """The XML of one of DICTIONARY_NAMES, for a session with these custom tags. Of the user-defined
+    tags it has only those that the session lists."""
+    standard, has_session_layer, has_application_layer = _FILES[name]
+    dictionary = tolerant(standard) if custom_tags else standard
+    tables = dictionary.tables
     header = parse_layout(tables.header if has_session_layer else "")
     trailer = parse_layout(tables.trailer if has_session_layer else "")
     messages = {
-        msg_type: _published_layout(msg_type, text, custom_tags)
+        msg_type: _published_layout(msg_type, text)
         for msg_type, text in tables.messages.items()
         if (has_session_layer if _is_admin(msg_type) else has_application_layer)
     }
-    used = {tag for layout in (header, trailer, *messages.values()) for tag in _tags_in(layout)}
+    if custom_tags:
+        for msg_type in messages.keys() & _REPORTS:
+            messages[msg_type] = _with_later_fields(messages[msg_type], standard)
+        added = _custom_layout(custom_tags)
+        messages = {each: _extended(each, layout, added) for each, layout in messages.items()}
+    used = {tag for layout in (header, trailer, *messages.values()) for tag in tags_of(layout)}
     names = _unique_names(dictionary, used)
 
     version = _NAME.fullmatch(name)
@@ -80,22 +106,45 @@ def quickfix_dictionary(name: str, custom_tags: Collection[int] = ()) -> str:
 
 
 def _is_admin(msg_type: str) -> bool:
-    return msg_type in fix42_tables.SESSION_MESSAGES
+    return msg_type in SESSION_MESSAGES
 
 
-def _published_layout(msg_type: str, text: str, custom_tags: Iterable[int]) -> list[LayoutField]:
-    layout = [
+def _published_layout(msg_type: str, text: str) -> list[LayoutField]:
+    return [
         field._replace(is_required=False) if (msg_type, field.tag) in _SOMETIMES_OMITTED else field
         for field in parse_layout(text)
     ]
-    added = sorted(set(custom_tags).difference(_tags_in(layout)))
-    return layout + [LayoutField(tag, is_required=False, members=()) for tag in added]
 
 
-def _tags_in(layout: Iterable[LayoutField]) -> Iterator[int]:
-    for field in layout:
-        yield field.tag
-        yield from _tags_in(field.members)
+def _with_later_fields(report: list[LayoutField], standard: FixDictionary) -> list[LayoutField]:
+    """A tolerant session may send the order fields of other versions, and its reports echo them."""
+    of_own_orders = tags_of(parse_layout(standard.tables.messages["D"]))
+    fields = {field.tag: field for field in report}
+    for field in order_layout():
+        is_foreign = field.tag not in of_own_orders and field.tag not in tags_of(report)
+        is_group_of_both = field.members and field.tag in fields
+        if is_foreign or is_group_of_both:
+            fields[field.tag] = field._replace(is_required=False)
+    return list(fields.values())
+
+
+def _custom_layout(custom_tags: CustomTags) -> list[LayoutField]:
+    groups = [each for each in _VALUE_CHECKS if all(map(custom_tags.has, tags_of([each])))]
+    single = (custom_tags.listed | _NAMES_OF_EXTENSIONS.keys()) - tags_of(groups)
+    tags = sorted(filter(custom_tags.has, single))
+    return [LayoutField(tag, is_required=False, members=()) for tag in tags] + groups
+
+
+def _extended(
+    msg_type: str, layout: list[LayoutField], added: list[LayoutField]
+) -> list[LayoutField]:
+    """In a list, each order has its own custom tags."""
+    if msg_type != _NEW_ORDER_LIST:
+        return layout + added
+    return [
+        field._replace(members=(*field.members, *added)) if field.tag == _NO_ORDERS else field
+        for field in layout
+    ]
 
 
 def _unique_names(dictionary: FixDictionary, tags: Iterable[int]) -> dict[int, str]:
@@ -103,7 +152,7 @@ def _unique_names(dictionary: FixDictionary, tags: Iterable[int]) -> dict[int, s
     as a suffix."""
     names: dict[int, str] = {}
     for tag in sorted(tags):
-        name = dictionary.names.get(tag, f"CustomTag{tag}")
+        name = dictionary.names.get(tag) or _NAMES_OF_EXTENSIONS.get(tag, f"CustomTag{tag}")
         names[tag] = f"{name}{tag}" if name in names.values() else name
     return names
 
@@ -120,8 +169,9 @@ def _add_layout(parent: Element, layout: Iterable[LayoutField], names: dict[int,
 
 
 def _add_fields(parent: Element, dictionary: FixDictionary, names: dict[int, str]) -> None:
+    counters = {group.tag for group in _VALUE_CHECKS}
     for tag, name in names.items():
-        type_name = dictionary.types.get(tag, "STRING")
+        type_name = dictionary.types.get(tag, "NUMINGROUP" if tag in counters else "STRING")
         field = SubElement(parent, "field", number=str(tag), name=name, type=type_name)
         # QuickFIX/J accepts a Logon only if its DefaultApplVerID is listed for ApplVerID.
         listed_for = _DEFAULT_APPL_VER_ID if tag == APPL_VER_ID else tag

@@ -31,8 +31,10 @@ from replicated_exchange.harness.deadlines import scaled
 from replicated_exchange.harness.local import LocalExchange
 from replicated_exchange.protocols.fix import FixDecoder, check_sum
 from replicated_exchange.protocols.fix_dictionary import VERSIONS
+from replicated_exchange.protocols.fix_tolerance import ALL, FIRST_USER_DEFINED, is_known
 
-sys.path.append(str(Path(__file__).parents[1] / "gateway"))
+sys.path += [str(Path(__file__).parents[1] / folder) for folder in ("gateway", "gateway/fix")]
+import test_fix_other_venues as other_venues
 from fix_script import ScriptPlayer
 
 pytestmark = [
@@ -44,6 +46,7 @@ pytestmark = [
 
 GO_FOLDER = Path(__file__).with_name("quickfix_go")
 VERSION_OF = {dictionary.begin_string: name for name, dictionary in VERSIONS.items()}
+STARTS_QUICKLY = "-XX:TieredStopAtLevel=1"
 TRADE_CAPTURE = ("AD", "AQ", "AE")
 run = partial(subprocess.run, stdout=subprocess.PIPE, text=True, check=True, timeout=scaled(300))
 
@@ -62,8 +65,9 @@ def engines(tmp_path_factory):
     run(["go", "build", "-o", program], cwd=GO_FOLDER)
     module = ["go", "list", "-m", "-f", "{{.Dir}}", "github.com/quickfixgo/quickfix"]
     specifications = f"{run(module, cwd=GO_FOLDER).stdout.strip()}/spec/"
+    java = [java_line(each, STARTS_QUICKLY) for each in ("DictionaryJudge", "LineInitiator")]
     return (
-        Engine("QuickFIX/J", java_line("DictionaryJudge"), java_line("LineInitiator"), ""),
+        Engine("QuickFIX/J", *java, ""),
         Engine("QuickFIX/Go", [program], [program], specifications),
     )
 
@@ -114,7 +118,7 @@ class Recorder(ScriptPlayer):
                     found.append((name, frame))
         for name, frame in found:
             session = self.settings.sessions.get(f"CLIENT{name[0]}")
-            yield Sample(str(story), frame, getattr(session, "custom_tags", ()))
+            yield Sample(str(story), frame, session.custom_tags if session else ())
 
 
 def frames_in(data):
@@ -141,7 +145,7 @@ def verdicts(engine, samples, folder, *, is_stock=False):
         own = folder / engine.name / str(number)
         own.mkdir(parents=True)
         source = own / "exchange.toml"
-        setting = f"custom_tags = {json.dumps(custom_tags)}\n" if custom_tags else ""
+        setting = f"custom_tags = {json.dumps(custom_tags)}\n"
         source.write_text(f'[[fix_sessions]]\ncomp_id = "DESK"\naccount = "ACC1"\n{setting}')
         path = write_client_files(source, own, "DESK", "--fix-version", version)
         start = engine.stock_folder if is_stock else f"{own}/exchange-"
@@ -159,15 +163,38 @@ def complaints(samples, answers):
     ]
 
 
-def framed(begin_string, text):
-    """A sample from the exchange; `text` starts with the value of MsgType(35)."""
-    msg_type, _, body = text.partition("|")
-    rest = f"35={msg_type}|49=EXCH|56=DESK|34=2|52=20240102-09:30:00.000|{body}|"
-    data = f"8={begin_string}|9={len(rest)}|{rest}".replace("|", "\x01").encode()
-    return Sample("control", data + b"10=%03d\x01" % check_sum(data))
+def framed(begin_string, fields):
+    """`fields` are the pairs between BodyLength(9) and CheckSum(10)."""
+    rest = "".join(f"{tag}={value}\x01" for tag, value in fields)
+    data = f"8={begin_string}\x019={len(rest)}\x01{rest}".encode("latin-1")
+    return data + b"10=%03d\x01" % check_sum(data)
 
 
-REPORT = "8|37=1|11=a|17=10|150=0|39=0|55=AAPL|54=1|38=100|151=100|14=0|6=0"
+def control(begin_string, body):
+    text = f"35=8|49=EXCH|56=DESK|34=2|52=20240102-09:30:00.000|{body}"
+    return Sample("control", framed(begin_string, (each.split("=") for each in text.split("|"))))
+
+
+def describable(sample):
+    """A session that tolerates all tags accepts some that only its member can describe. An engine
+    must know each tag within a group, so those of a list's orders count as listed. The further
+    entries of a custom group, and another venue's standard tags in a Logon, are taken out."""
+    if ALL not in sample.custom_tags:
+        return sample
+    message = sample.message
+    if message.msg_type == "E":
+        listed = {tag for tag in message.tags if tag >= FIRST_USER_DEFINED and not is_known(tag)}
+        return sample._replace(custom_tags=(*sample.custom_tags, *sorted(listed)))
+    kept = []
+    for tag, value in message.fields[2:-1]:
+        is_repeated = tag >= FIRST_USER_DEFINED and tag in dict(kept)
+        is_foreign = message.msg_type == "A" and tag < FIRST_USER_DEFINED and not is_known(tag)
+        if not (is_repeated or is_foreign):
+            kept.append((tag, value))
+    return sample._replace(frame=framed(message.begin_string, kept))
+
+
+REPORT = "37=1|11=a|17=10|150=0|39=0|55=AAPL|54=1|38=100|151=100|14=0|6=0"
 FAULTS = {
     "37": ("37=1|", ""),
     "54": ("54=1", "54=z"),
@@ -181,13 +208,36 @@ FAULTS = {
 
 @pytest.mark.usefixtures("abandoned_stores")
 def test_both_engines_validate_every_message_of_the_stories(engines, tmp_path, capsys):
-    samples = samples_of("*.txt", tmp_path)
+    recorded = samples_of("*.txt", tmp_path)
+    samples = [describable(each) for each in recorded]
     assert {each.message.begin_string for each in samples} == VERSION_OF.keys()
     for engine in engines:
         assert complaints(samples, verdicts(engine, samples, tmp_path)) == [], engine.name
     types = {each.message.msg_type for each in samples}
+    cut = sum(one.frame != other.frame for one, other in zip(samples, recorded, strict=True))
     with capsys.disabled():
-        print(f"\n    Both engines have validated {len(samples):,} messages of {len(types)} types")
+        print(f"\n    Both engines have validated {len(samples):,} messages of {len(types)} types,")
+        print(f"    {cut} of them without tags that only their member can describe")
+
+
+@pytest.mark.usefixtures("abandoned_stores")
+def test_both_engines_validate_the_orders_of_other_venues_and_their_reports(
+    engines, tmp_path, monkeypatch
+):
+    monkeypatch.setattr(other_venues, "ScriptPlayer", Recorder)
+    samples = []
+    for venue in other_venues.VENUES:
+        (tmp_path / venue.name).mkdir()
+        market = other_venues.Market(tmp_path / venue.name, venue)
+        market.send("1", "35=A|98=0|108=30" + "|1137=9" * (venue.begin_string == "FIXT.1.1"))
+        for case in venue.cases:
+            market.send("1", case.message.replace("|11=b|", f"|11={case.name}|"))
+        market.trade_through_the_day()
+        samples += market.player.samples(venue.name)
+    echoed = {tag for each in samples if each.message.msg_type == "8" for tag in each.message.tags}
+    assert echoed >= {1815, 1868, 2376, 8484, 27017}
+    for engine in engines:
+        assert complaints(samples, verdicts(engine, samples, tmp_path)) == [], engine.name
 
 
 @pytest.mark.usefixtures("abandoned_stores")
@@ -212,8 +262,8 @@ def test_both_engines_reject_wrong_messages_and_accept_the_right_one_beside_them
     controls, expected = [], []
     for begin_string in VERSION_OF:
         report = REPORT.replace("17=10", "17=10|20=0") if begin_string == "FIX.4.2" else REPORT
-        controls += [framed(begin_string, report)]
-        controls += [framed(begin_string, report.replace(*change)) for change in FAULTS.values()]
+        controls += [control(begin_string, report)]
+        controls += [control(begin_string, report.replace(*change)) for change in FAULTS.values()]
         expected += ["^ok$", *(rf"\b{tag}\b" for tag in FAULTS)]
     for engine in engines:
         for answer, pattern in zip(verdicts(engine, controls, tmp_path), expected, strict=True):

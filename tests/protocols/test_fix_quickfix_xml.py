@@ -9,10 +9,11 @@ import pytest
 
 from replicated_exchange.protocols import fix42_tables, fix44_tables, fix50sp2_tables
 from replicated_exchange.protocols.fix_quickfix_xml import DICTIONARY_NAMES, quickfix_dictionary
+from replicated_exchange.protocols.fix_tolerance import CustomTags
 
 
 def read(name, custom_tags=()):
-    return fromstring(quickfix_dictionary(name, custom_tags))
+    return fromstring(quickfix_dictionary(name, CustomTags.of(custom_tags)))
 
 
 def layout_of(root, element):
@@ -67,7 +68,7 @@ def test_fixt_has_the_session_layer_and_lists_the_application_versions():
 
 @pytest.mark.parametrize("name", DICTIONARY_NAMES)
 def test_code_generators_get_unique_identifiers(name):
-    root = read(name, [5001])
+    root = read(name, [5001, "*"])
     groups = [[each.get("name") for each in root.find(part)] for part in ("messages", "fields")]
     groups += [[value.get("description") for value in field] for field in root.find("fields")]
     for names in groups:
@@ -81,7 +82,21 @@ def test_values_have_their_names_and_differ_by_version():
     assert "F" not in values_of(read("FIX.4.2"), 150)
 
 
-def test_a_custom_tag_is_optional_and_a_known_one_is_not_repeated():
-    plain, layouts = layouts_in(read("FIX.4.4")), layouts_in(read("FIX.4.4", [5001, 7928]))
-    assert layouts["D"] == plain["D"] + " 5001"
-    assert layouts["8"] == plain["8"] + " 5001 7928"
+def test_a_session_gets_the_custom_tags_that_it_tolerates_and_no_others():
+    listed, of_all = layouts_in(read("FIX.4.4", [5001])), layouts_in(read("FIX.4.4", ["*"]))
+    assert listed["E"].endswith(" 5001)")
+    for msg_type in "D89":
+        assert listed[msg_type].endswith(" 5001")
+        assert "1815" not in listed[msg_type].split()
+        assert of_all[msg_type].endswith(" 522 1815 2404 1868(1869 1870)")
+
+
+def test_a_tolerant_session_gets_the_order_fields_of_later_versions():
+    plain, tolerant = layouts_in(read("FIX.4.2")), layouts_in(read("FIX.4.2", [5001]))
+    assert ("21!" in plain["D"].split(), "21" in tolerant["D"].split()) == (True, True)
+    for msg_type in "D89":
+        assert ("526" in plain[msg_type].split(), "526" in tolerant[msg_type].split()) == (
+            False,
+            True,
+        )
+    assert "453(448 447 452 2376 802(523 803))" in layouts_in(read("FIX.4.4", [5001]))["8"]

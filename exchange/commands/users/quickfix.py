@@ -35,6 +35,7 @@ from replicated_exchange.protocols.fix_quickfix_xml import (
     TRANSPORT,
     quickfix_dictionary,
 )
+from replicated_exchange.protocols.fix_tolerance import ALL, CustomTags
 
 _PURPOSES: Final = {FIX: "order entry", DROP_COPY: "drop copy", FIX_MARKET_DATA: "market data"}
 _LOOPBACK: Final = "127.0.0.1"
@@ -48,18 +49,12 @@ class _Session(NamedTuple):
     addresses: list[Address]
     """Of all gateways at which it may log on, spares included."""
 
-    @property
-    def custom_tags(self) -> tuple[int | str, ...]:
-        return getattr(self.client, "custom_tags", ())
-
-    @property
-    def listed_tags(self) -> list[int]:
-        return [int(tag) for tag in self.custom_tags if tag != "*"]
-
 
 @config_verb(sessions, "dictionary", "exchange sessions dictionary FIX.4.4 > exchange-FIX44.xml")
 @click.argument("version", type=click.Choice(DICTIONARY_NAMES), metavar="VERSION")
-@click.option("--session", metavar="NAME", help="Add the custom tags that this session lists.")
+@click.option(
+    "--session", metavar="NAME", help="Add the fields and custom tags that this session tolerates."
+)
 def dictionary(config: Config, version: str, session: str | None) -> None:
     """Print the exchange's FIX dictionary in the XML format of QuickFIX.
 
@@ -67,8 +62,8 @@ def dictionary(config: Config, version: str, session: str | None) -> None:
     The dictionary has the messages, fields and values that the gateways accept and send. The
     exchange need not run.
     """
-    custom_tags = [] if session is None else _session_named(config, session).listed_tags
-    text = quickfix_dictionary(version, custom_tags)
+    custom_tags = () if session is None else _session_named(config, session).client.custom_tags
+    text = quickfix_dictionary(version, CustomTags.of(custom_tags))
     report({"file": _file_name(version), "text": text}, *text.splitlines())
 
 
@@ -118,7 +113,7 @@ def quickfix(config: Config, name: str, fix_version: str | None, host: str | Non
         f"HeartBtInt={heartbeat_s}",
         *_address_lines(config, session, host),
         *_schedule_lines(config, session),
-        *_dictionary_lines(session, version),
+        *_dictionary_lines(session.client, version),
         *_tls_lines(config, session),
         *_credential_lines(session.client, version),
     ]
@@ -180,17 +175,17 @@ def _schedule_lines(config: Config, session: _Session) -> Iterator[str]:
         yield "NonStopSession=Y"
 
 
-def _dictionary_lines(session: _Session, version: str) -> Iterator[str]:
+def _dictionary_lines(client: FixClientSettings, version: str) -> Iterator[str]:
     keys = {version: "DataDictionary"}
     if VERSIONS[version].begin_string == TRANSPORT:
         keys = {TRANSPORT: "TransportDataDictionary", version: "AppDataDictionary"}
         yield f"DefaultApplVerID={version}"
     yield "UseDataDictionary=Y"
-    option = f" --session {shlex.quote(session.client.comp_id)}" if session.listed_tags else ""
+    option = f" --session {shlex.quote(client.comp_id)}" if client.custom_tags else ""
     for name, key in keys.items():
         yield f"# exchange sessions dictionary {name}{option} > {_file_name(name)}"
         yield f"{key}={_file_name(name)}"
-    if "*" in session.custom_tags:
+    if ALL in client.custom_tags:
         yield "# The session tolerates all custom tags, and its reports repeat them."
         yield "ValidateUserDefinedFields=N"
 

@@ -116,6 +116,17 @@ def test_a_comment_asks_for_the_password_and_does_not_show_it(source, version, f
     assert "opensesame" not in text
 
 
+@pytest.mark.parametrize(
+    ("setting", "validates", "has_tag"),
+    [("[]", None, False), ("[5001]", None, True), ('["*"]', "N", False)],
+)
+def test_custom_tags_are_in_the_dictionary_or_not_validated(source, setting, validates, has_tag):
+    path = source(f"{DESK}custom_tags = {setting}\n")
+    write_client_files(path, path.parent, "DESK")
+    assert settings_of(path, "DESK").get("ValidateUserDefinedFields") == validates
+    assert ('number="5001"' in (path.parent / "exchange-FIX44.xml").read_text()) == has_tag
+
+
 def test_names_that_would_change_the_meaning_of_the_file_are_refused(source):
     assert "is not a FIX session" in refusal(source(), "quickfix", "OUCH1")
     assert "is not a FIX session" in refusal(
