@@ -1,7 +1,7 @@
 """The exchange's FIX dictionaries in the XML format of QuickFIX, generated from its own tables.
 
-QuickFIX keeps FIX.5.0SP2 in two files: FIXT.1.1 has the header, the trailer and the session
-messages, and FIX.5.0SP2 has the application messages.
+From FIX.5.0, QuickFIX keeps a version in two files: FIXT.1.1 has the header, the trailer and the
+session messages, and the version's own file has the application messages.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from typing import Final, NamedTuple
 from xml.etree.ElementTree import Element, SubElement, indent, tostring
 
 from replicated_exchange.protocols.fix42_tables import SESSION_MESSAGES
-from replicated_exchange.protocols.fix_dictionary import FIX42, FIX44, FIX50SP2
+from replicated_exchange.protocols.fix_dictionary import FIX50SP2, VERSIONS
 from replicated_exchange.protocols.fix_tables import LayoutField, parse_layout, tags_of
 from replicated_exchange.protocols.fix_tolerance import (
     NO_CUSTOM_TAGS,
@@ -33,9 +33,10 @@ class _File(NamedTuple):
 
 
 _FILES: Final = {
-    "FIX.4.2": _File(FIX42),
-    "FIX.4.4": _File(FIX44),
-    "FIX.5.0SP2": _File(FIX50SP2, has_session_layer=False),
+    **{
+        name: _File(dictionary, has_session_layer=dictionary.begin_string != TRANSPORT)
+        for name, dictionary in VERSIONS.items()
+    },
     TRANSPORT: _File(FIX50SP2, has_application_layer=False),
 }
 DICTIONARY_NAMES: Final = tuple(_FILES)

@@ -46,6 +46,7 @@ pytestmark = [
 
 GO_FOLDER = Path(__file__).with_name("quickfix_go")
 VERSION_OF = {dictionary.begin_string: name for name, dictionary in VERSIONS.items()}
+VERSION_OF |= {each.tables.appl_ver_id: name for name, each in VERSIONS.items()}
 STARTS_QUICKLY = "-XX:TieredStopAtLevel=1"
 TRADE_CAPTURE = ("AD", "AQ", "AE")
 run = partial(subprocess.run, stdout=subprocess.PIPE, text=True, check=True, timeout=scaled(300))
@@ -77,6 +78,14 @@ class Sample(NamedTuple):
     frame: bytes
     custom_tags: tuple = ()
     """The setting of its session."""
+    appl_ver_id: str | None = None
+    """The DefaultApplVerID(1137) of its connection."""
+
+    @property
+    def version(self):
+        begin_string = self.message.begin_string
+        is_named = begin_string == "FIXT.1.1" and self.appl_ver_id in VERSION_OF
+        return VERSION_OF[self.appl_ver_id if is_named else begin_string]
 
     @property
     def message(self):
@@ -89,13 +98,16 @@ class Recorder(ScriptPlayer):
     def __init__(self, data_dir):
         super().__init__(data_dir)
         self.from_clients, self.to_clients = [], []
+        self.appl_ver_ids = {}
 
     def send(self, name, data):
-        self.from_clients.append((name, data, len(self.output)))
+        if named := re.search(rb"\x011137=(\d+)\x01", data):
+            self.appl_ver_ids[name] = named[1].decode()
+        self.from_clients.append((name, data, self.appl_ver_ids.get(name), len(self.output)))
         super().send(name, data)
 
     def _show(self, name, data):
-        self.to_clients.append((name, data))
+        self.to_clients.append((name, data, self.appl_ver_ids.get(name)))
         super()._show(name, data)
 
     def is_accepted(self, name, message, place):
@@ -111,14 +123,18 @@ class Recorder(ScriptPlayer):
 
     def samples(self, story):
         """All that the exchange has sent, and all that it has accepted."""
-        found = [(name, frame) for name, data in self.to_clients for frame in frames_in(data)]
-        for name, data, place in self.from_clients:
+        found = [
+            (name, frame, appl_ver_id)
+            for name, data, appl_ver_id in self.to_clients
+            for frame in frames_in(data)
+        ]
+        for name, data, appl_ver_id, place in self.from_clients:
             for frame in frames_in(data):
                 if self.is_accepted(name, FixDecoder().feed(frame)[0], place):
-                    found.append((name, frame))
-        for name, frame in found:
+                    found.append((name, frame, appl_ver_id))
+        for name, frame, appl_ver_id in found:
             session = self.settings.sessions.get(f"CLIENT{name[0]}")
-            yield Sample(str(story), frame, session.custom_tags if session else ())
+            yield Sample(str(story), frame, session.custom_tags if session else (), appl_ver_id)
 
 
 def frames_in(data):
@@ -139,7 +155,7 @@ def samples_of(files, folder):
 
 def verdicts(engine, samples, folder, *, is_stock=False):
     """An engine's verdict on each sample, under the printed configuration of its session."""
-    cases = [(each.custom_tags, VERSION_OF[each.message.begin_string]) for each in samples]
+    cases = [(each.custom_tags, each.version) for each in samples]
     lines = {}
     for number, (custom_tags, version) in enumerate(dict.fromkeys(cases)):
         own = folder / engine.name / str(number)

@@ -7,7 +7,7 @@ from xml.etree.ElementTree import fromstring
 
 import pytest
 
-from replicated_exchange.protocols import fix42_tables, fix44_tables, fix50sp2_tables
+from replicated_exchange.protocols import fix42_tables, fix44_tables, fix50_tables, fix50sp2_tables
 from replicated_exchange.protocols.fix_quickfix_xml import DICTIONARY_NAMES, quickfix_dictionary
 from replicated_exchange.protocols.fix_tolerance import CustomTags
 
@@ -41,9 +41,11 @@ def values_of(root, tag):
     [
         (fix42_tables.TABLES, ["FIX.4.2"]),
         (fix44_tables.TABLES, ["FIX.4.4"]),
+        (fix50_tables.TABLES, ["FIXT.1.1", "FIX.5.0"]),
+        (fix50_tables.SP1_TABLES, ["FIXT.1.1", "FIX.5.0SP1"]),
         (fix50sp2_tables.TABLES, ["FIXT.1.1", "FIX.5.0SP2"]),
     ],
-    ids=["4.2", "4.4", "5.0SP2"],
+    ids=["4.2", "4.4", "5.0", "5.0SP1", "5.0SP2"],
 )
 def test_the_layouts_are_those_of_the_tables_but_779_is_optional(tables, names):
     roots = [read(name) for name in names]
@@ -63,7 +65,7 @@ def test_fixt_has_the_session_layer_and_lists_the_application_versions():
     assert application.attrib == {"type": "FIX", "major": "5", "minor": "0", "servicepack": "2"}
     assert sorted(layouts_in(transport)) == list("012345A")
     assert len(application.find("header")) == len(application.find("trailer")) == 0
-    assert "9" in values_of(transport, 1128)
+    assert values_of(transport, 1128).keys() >= set("789")
 
 
 @pytest.mark.parametrize("name", DICTIONARY_NAMES)

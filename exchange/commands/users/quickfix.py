@@ -58,9 +58,9 @@ class _Session(NamedTuple):
 def dictionary(config: Config, version: str, session: str | None) -> None:
     """Print the exchange's FIX dictionary in the XML format of QuickFIX.
 
-    VERSION is FIX.4.2, FIX.4.4, FIX.5.0SP2 or FIXT.1.1. A client of FIX.5.0SP2 needs the last two.
-    The dictionary has the messages, fields and values that the gateways accept and send. The
-    exchange need not run.
+    VERSION is FIX.4.2, FIX.4.4, FIX.5.0, FIX.5.0SP1, FIX.5.0SP2 or FIXT.1.1. From FIX.5.0, a client
+    needs the file of its version and that of FIXT.1.1. The dictionary has the messages, fields and
+    values that the gateways accept and send. The exchange need not run.
     """
     custom_tags = () if session is None else _session_named(config, session).client.custom_tags
     text = quickfix_dictionary(version, CustomTags.of(custom_tags))
