@@ -46,7 +46,7 @@ pytestmark = [
 
 GO_FOLDER = Path(__file__).with_name("quickfix_go")
 VERSION_OF = {dictionary.begin_string: name for name, dictionary in VERSIONS.items()}
-VERSION_OF |= {each.tables.appl_ver_id: name for name, each in VERSIONS.items()}
+NAMED_BY = {dictionary.tables.appl_ver_id: name for name, dictionary in VERSIONS.items()}
 STARTS_QUICKLY = "-XX:TieredStopAtLevel=1"
 TRADE_CAPTURE = ("AD", "AQ", "AE")
 run = partial(subprocess.run, stdout=subprocess.PIPE, text=True, check=True, timeout=scaled(300))
@@ -83,9 +83,9 @@ class Sample(NamedTuple):
 
     @property
     def version(self):
-        begin_string = self.message.begin_string
-        is_named = begin_string == "FIXT.1.1" and self.appl_ver_id in VERSION_OF
-        return VERSION_OF[self.appl_ver_id if is_named else begin_string]
+        latest = VERSION_OF[self.message.begin_string]
+        is_fixt = self.message.begin_string == "FIXT.1.1"
+        return NAMED_BY.get(self.appl_ver_id, latest) if is_fixt else latest
 
     @property
     def message(self):
@@ -224,9 +224,13 @@ FAULTS = {
 
 @pytest.mark.usefixtures("abandoned_stores")
 def test_both_engines_validate_every_message_of_the_stories(engines, tmp_path, capsys):
-    recorded = samples_of("*.txt", tmp_path)
+    everything = samples_of("*.txt", tmp_path)
+    # An unsupported version has no dictionary, and its clients get only the Logout that says so.
+    refused = [each for each in everything if each.message.begin_string not in VERSION_OF]
+    assert {each.message.msg_type for each in refused} == {"5"}
+    recorded = [each for each in everything if each not in refused]
     samples = [describable(each) for each in recorded]
-    assert {each.message.begin_string for each in samples} == VERSION_OF.keys()
+    assert {each.version for each in samples} == VERSIONS.keys()
     for engine in engines:
         assert complaints(samples, verdicts(engine, samples, tmp_path)) == [], engine.name
     types = {each.message.msg_type for each in samples}
