@@ -8,6 +8,7 @@ can open this socket (mode 0600).
     POST /reload                                200 with a ReloadAnswer, or 409
     POST /remove                                the same, but it only removes clients
     POST /enable-faults                         200 {}, or 409; only a FIX gateway has it
+    POST /news        {"session", "headline", "text"}   the same; it needs enabled faults
 """
 
 from __future__ import annotations
@@ -30,6 +31,7 @@ if TYPE_CHECKING:
 
 FILE_NAME: Final = "control.sock"
 ENABLE_FAULTS: Final = "enable-faults"
+NEWS: Final = "news"
 
 _MAX_BODY_BYTES: Final = 4_096
 _SHUTDOWN_TIMEOUT_S: Final = 0.5
@@ -53,8 +55,8 @@ class ReloadAnswer(TypedDict):
 Order = Callable[[str], None]
 """Takes the name of a session. Raises Refused."""
 
-Switch = Callable[[], None]
-"""Concerns the whole gateway. Raises Refused."""
+Switch = Callable[[Mapping[str, object]], None]
+"""A command of one protocol. Takes the fields of the request. Raises Refused."""
 
 Reload = Callable[[bool], Awaitable[ReloadAnswer]]
 """See gateway/reload.py. Raises Refused."""
@@ -158,8 +160,12 @@ async def _handle_order(page: str, order: Order, request: web.Request) -> web.Re
 async def _handle_switch(page: str, switch: Switch, request: web.Request) -> web.Response:
     from replicated_exchange.cluster.server.http_library import web
 
+    try:
+        fields = dict(await request.json()) if request.can_read_body else {}
+    except ValueError, TypeError:
+        return web.Response(text="send a JSON object\n", status=400)
     logger.info("operator command: %s", page)
-    if refusal := await _carry_out(switch):
+    if refusal := await _carry_out(partial(switch, fields)):
         return web.Response(text=f"{refusal}\n", status=409)
     return web.json_response({})
 

@@ -102,7 +102,19 @@ async def enable_faults(folder: Path, timeout_s: float = 10.0) -> str | None:
     tell_gateway()."""
     from replicated_exchange.gateway.control import ENABLE_FAULTS
 
-    answer = await _post(folder, ENABLE_FAULTS, {}, timeout_s)
+    return _refusal_of(await _post(folder, ENABLE_FAULTS, {}, timeout_s))
+
+
+async def send_news(folder: Path, session: str, headline: str, text: str) -> str | None:
+    """Make a FIX gateway that produces faults send a News(B). Returns and raises as
+    tell_gateway()."""
+    from replicated_exchange.gateway.control import NEWS
+
+    fields = {"session": session, "headline": headline, "text": text}
+    return _refusal_of(await _post(folder, NEWS, fields, 10.0))
+
+
+def _refusal_of(answer: _Answer) -> str | None:
     if answer.status == 404:
         return "it runs an earlier release: restart it with this one"
     return None if answer.status == 200 else answer.text.strip()

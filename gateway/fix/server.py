@@ -17,12 +17,13 @@ from replicated_exchange.cluster.clocks.routine import poll_pause
 from replicated_exchange.cluster.codec import FROM_OLDEST_EVENT
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.server.failures import report_failure
-from replicated_exchange.gateway.control import ENABLE_FAULTS, Refused, Switch
+from replicated_exchange.gateway.control import ENABLE_FAULTS, NEWS, Refused, Switch
 from replicated_exchange.gateway.currency import Currency
 from replicated_exchange.gateway.dates import Dates
 from replicated_exchange.gateway.fix.deployment import Deployment, Process, alone
 from replicated_exchange.gateway.fix.faults.enabling import HAS_SPARE, members_problem
 from replicated_exchange.gateway.fix.faults.injector import FaultInjector
+from replicated_exchange.gateway.fix.faults.news import send_news
 from replicated_exchange.gateway.fix.order_entry import OrderEntry
 from replicated_exchange.gateway.fix.own_accounts import read_own_accounts
 from replicated_exchange.gateway.fix.parts import Backend, Recorder
@@ -178,7 +179,9 @@ class FixGateway(SessionGateway[FixGatewaySettings]):
         await super().on_listening(cluster)
 
     def switches(self) -> dict[str, Switch]:
-        return {} if self._purpose is Purpose.DROP_COPY else {ENABLE_FAULTS: self._enable_faults}
+        if self._purpose is Purpose.DROP_COPY:
+            return {}
+        return {ENABLE_FAULTS: lambda _: self._enable_faults(), NEWS: partial(send_news, self._fix)}
 
     def _enable_faults(self) -> None:
         """Produce faults on command until this gateway stops. Raises Refused."""
