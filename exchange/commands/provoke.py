@@ -23,7 +23,7 @@ from replicated_exchange.exchange.commands.options import (
 from replicated_exchange.exchange.commands.parameters import selection_argument
 from replicated_exchange.exchange.config.errors import several
 from replicated_exchange.exchange.config.file import Config
-from replicated_exchange.exchange.config.process_table import FIX, WEB
+from replicated_exchange.exchange.config.process_table import FIX, WEB, Process
 from replicated_exchange.exchange.config.settings import session_gateway_settings
 from replicated_exchange.exchange.connections.http_client import (
     CONNECT_ERRORS,
@@ -113,15 +113,8 @@ def enable(config: Config) -> None:
     It is refused if a FIX gateway has a spare, or if FIX sessions have passwords or client
     certificates, because the exchange may then have real members.
     """
-    places = config.all_partitions()
-    if any(each.addresses.fix_spare for each in places):
-        raise Failed(HAS_SPARE)
-    gateways = [(each, process) for each in places for process in each.processes(FIX)]
-    for each, process in gateways:
-        if problem := members_problem(session_gateway_settings(each, process)):
-            raise Failed(problem)
     enabled, silent, refusals = [], [], []
-    for each, process in gateways:
+    for each, process in gateways_without_members(config):
         name, folder = each.full_name(process.name), seen_by(each, process.name).data_dir
         try:
             refusal = system.run(enable_faults(folder / process.name))
@@ -142,6 +135,19 @@ def enable(config: Config) -> None:
     if refusals:
         raise Failed("\n".join([*refusals, *lines]))
     report({"enabled": enabled, "unreached": silent}, *lines)
+
+
+def gateways_without_members(config: Config) -> list[tuple[Config, Process]]:
+    """The FIX gateways, each with its partition. Raises ExitWith if the file shows that the
+    exchange may have real members."""
+    places = config.all_partitions()
+    if any(each.addresses.fix_spare for each in places):
+        raise Failed(HAS_SPARE)
+    gateways = [(each, process) for each in places for process in each.processes(FIX)]
+    for each, process in gateways:
+        if problem := members_problem(session_gateway_settings(each, process)):
+            raise Failed(problem)
+    return gateways
 
 
 @acting_verb(
@@ -355,6 +361,13 @@ def _find(config: Config, name: str) -> _Target:
 
 
 def _provoke(config: Config, session: str, fault: Fault) -> None:
+    session, row = cause(config, session, fault)
+    report({"session": session, **row}, f"{row['fault']}: {row['result'] or row['state']}")
+
+
+def cause(config: Config, session: str, fault: Fault) -> tuple[str, FaultFacts]:
+    """Give a fault to the gateway of a session. Returns the session's full name and the fault's
+    row, once the fault waits for the client or has ended. Raises ExitWith and UsageError."""
     if problem := fault_problem(fault):
         raise click.UsageError(problem)
     session = (target := _find(config, session)).session
@@ -367,7 +380,7 @@ def _provoke(config: Config, session: str, fault: Fault) -> None:
     row = system.run(_taken(config, target, fault))
     if row["state"] == "refused":
         raise Failed(row["result"])
-    report({"session": session, **row}, f"{row['fault']}: {row['result'] or row['state']}")
+    return session, row
 
 
 def _partition_for(config: Config, session: str, fault: Fault) -> int:
