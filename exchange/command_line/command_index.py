@@ -167,6 +167,7 @@ _SYNONYMS: Final = {
     "unblock": ("risk reinstate",),
     "web ui page": ("run gateway web", "run operations"),
     "failover chaos jepsen": ("cluster drill", "cluster elections"),
+    "certification conformance": ("sim certify",),
     "kill": ("cluster kill-leader", "risk kill-switch", "down"),
     "ls": ("instruments list", "accounts list", "users list"),
 }

@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 _OF_HIGHER_LAYERS: Final = (
     *(
         f"replicated_exchange.harness.commands.{name}"
-        for name in ("demo", "drill", "bench", "simulate")
+        for name in ("demo", "drill", "certify", "bench", "simulate")
     ),
     *(
         f"replicated_exchange.commands.{name}"

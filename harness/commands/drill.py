@@ -41,8 +41,8 @@ if TYPE_CHECKING:
 
 FAULTS: Final = ("kill", "freeze", "cut", "one-way", "two-nodes", "gateway")
 _WATCH_S, _WATCH_S_MAX = 300, 1_800
-_EXIT_INTERRUPTED: Final = 130
-_OUTPUT: Final = click.Path(path_type=Path, dir_okay=False)
+EXIT_INTERRUPTED: Final = 130
+OUTPUT: Final = click.Path(path_type=Path, dir_okay=False)
 
 
 def register(cli: click.Group) -> None:
@@ -63,8 +63,8 @@ def register(cli: click.Group) -> None:
         metavar="N",
         help=f"How long --watch lasts, unless Ctrl-C ends it.  [default: {_WATCH_S}]",
     )
-    @click.option("--page", type=_OUTPUT, help="Write an HTML page with a chart of the drill.")
-    @click.option("--history", type=_OUTPUT, help="Write all requests and answers as JSON lines.")
+    @click.option("--page", type=OUTPUT, help="Write an HTML page with a chart of the drill.")
+    @click.option("--history", type=OUTPUT, help="Write all requests and answers as JSON lines.")
     @click.option("--symbol", default="ZVZZT", show_default=True, help="The instrument to trade.")
     @click.option(
         "--maker",
@@ -129,7 +129,7 @@ def register(cli: click.Group) -> None:
         if page and page == history:
             raise click.UsageError("--page and --history name the same file: choose two")
         for option, path in (("--page", page), ("--history", history)):
-            if path and not with_host and not _can_write(path):
+            if path and not with_host and not can_write(path):
                 raise click.UsageError(f"{option}: {path} cannot be written: choose another file")
         faults = () if watch else faults or FAULTS
         config = partition_with(config, symbol)
@@ -149,10 +149,10 @@ def register(cli: click.Group) -> None:
             _save("history", history, history_lines(result), host)
         if any(each.problems for each in result.checks):
             return EXIT_PROBLEM
-        return _EXIT_INTERRUPTED if result.is_interrupted else EXIT_OK
+        return EXIT_INTERRUPTED if result.is_interrupted else EXIT_OK
 
 
-def _can_write(path: Path) -> bool:
+def can_write(path: Path) -> bool:
     return os.access(path if path.exists() else path.parent, os.W_OK)
 
 

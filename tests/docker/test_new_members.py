@@ -31,6 +31,27 @@ services:
     volumes: ["./notes.txt:/etc/exchange/notes.txt:ro"]
 """
 """Users mount their own files beside exchange.toml."""
+CERTIFICATION = """
+import asyncio, sys
+sys.path.append("/examples")
+from certify_follower import Follower
+from replicated_exchange.clients.fix_client import FixClient
+from replicated_exchange.cluster.settings import Address
+
+async def main():
+    def take(message, _):
+        if request := follower.take(dict(message.fields)):
+            client.send(*request)
+
+    follower, client = Follower(), FixClient(Address("gateway-fix", 9001), "CLIENT6", take)
+    await client.start()
+    words = "sim certify CLIENT6 --check duplicate --check leader".split()
+    code = await (await asyncio.create_subprocess_exec("exchange", *words)).wait()
+    await client.stop()
+    return code
+
+sys.exit(asyncio.run(main()))
+"""
 
 
 class Project(Containers):
@@ -101,6 +122,14 @@ def project(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Project]:
 def session(comp_id: str) -> tuple[str, str]:
     table = "[[fix_sessions]]\n"
     return table, f'{table}comp_id = "{comp_id}"\naccount = "ACC5"\n{table}'
+
+
+def test_an_engine_is_certified_from_the_container_cli(project: Project) -> None:
+    done = project.inside("cli", "python", "-c", CERTIFICATION)
+    assert done.returncode == 0, done
+    assert "|43=Y|" in done.stdout
+    assert "was cut off" in done.stdout
+    assert "PASSED: 2 selected checks" in done.stdout
 
 
 def test_an_edit_counts_and_locks_nobody_out_until_it_is_applied(project: Project) -> None:

@@ -14,7 +14,7 @@ from replicated_exchange.clients.fix_client import FixClient, new_order_single
 from replicated_exchange.cluster.server.admission.tls import ListenerTls
 from replicated_exchange.exchange.config.process_table import FIX
 from replicated_exchange.exchange.config.settings import session_gateway_settings
-from replicated_exchange.exchange.connections.http_client import get_json, is_ready
+from replicated_exchange.exchange.connections.http_client import get_json, is_ready, send_news
 from replicated_exchange.gateway.fix.faults.enabling import members_problem
 from replicated_exchange.harness.local import wait_for
 
@@ -145,3 +145,21 @@ async def test_client_certificates_may_be_those_of_real_members(tmp_path: Path) 
     assert members_problem(replace(plain, tls=encrypted)) == ""
     with_authority = ListenerTls(tmp_path / "fix.pem", tmp_path / "fix.key", tmp_path / "ca.pem")
     assert "log on with certificates" in members_problem(replace(plain, tls=with_authority))
+
+
+@pytest.mark.embedded
+async def test_a_news_on_command_needs_enabled_faults_and_plain_text(tmp_path: Path) -> None:
+    async with embedded_exchange(tmp_path) as exchange:
+        config, heard = exchange.config, []
+        folder = config.data_dir / "gateway-fix"
+        client = FixClient(config.addresses.fix[0], "CLIENT1", lambda each, _: heard.append(each))
+        await client.start()
+        assert "not a test exchange" in await send_news(folder, "CLIENT1", "head", "text")
+        await exchange.verb("sim", "provoke", "enable")
+        for text in ("", "a\x0158=b", "a" * 501):
+            assert "printable ASCII" in await send_news(folder, "CLIENT1", "head", text)
+        assert "not logged on" in await send_news(folder, "CLIENT2", "head", "text")
+        assert await send_news(folder, "CLIENT1", "head", "text") is None
+        await exchange.until(lambda: heard, "the News arrives")
+        assert [(each.get(148), each.get(58)) for each in heard] == [("head", "text")]
+        await client.stop()
