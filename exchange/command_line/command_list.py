@@ -321,6 +321,7 @@ COMMANDS = {
     "sessions quickfix": ("replicated_exchange.exchange.commands.users.quickfix", "Print a configuration of QuickFIX for a FIX session."),
     "sessions remove": ("replicated_exchange.exchange.commands.config.added_sessions", "Remove a FIX session that `exchange sessions add` has added."),
     "sim": ("replicated_exchange.exchange.command_line.command_tree", "Simulate traders, recorded order flow and faults."),
+    "sim certify": ("replicated_exchange.harness.commands.certify", "Lead a FIX client through faults and a failover, and judge its messages."),
     "sim play": ("replicated_exchange.commands.play", "Send recorded order flow to a running exchange."),
     "sim provoke": ("replicated_exchange.exchange.commands.provoke", "Inject a fault into a FIX session or web account of a test exchange."),
     "sim provoke cancel": ("replicated_exchange.exchange.commands.provoke", "Cancel an order without a request of the client."),
