@@ -12,6 +12,7 @@ import pytest
 from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.file import load
 from replicated_exchange.exchange.folders.new_folder import write_exchange_folder
+from replicated_exchange.gateway.fix.application.instruments import Isins
 from replicated_exchange.gateway.fix.order_entry import OrderEntry
 from replicated_exchange.gateway.fix.partitions.routing import partitions_of
 from replicated_exchange.gateway.fix.partitions.trading import PartitionedTrading
@@ -114,11 +115,14 @@ def test_a_receipt_proves_the_reports_of_each_partition_up_to_its_request():
         ("J", [(37, BASE + 5), (55, "NVDA")], [1]),
         ("J", [(37, 5), (55, "NVDA")], [0, 1]),
         ("j", [(55, "NVDA")], []),
+        ("D", [(55, "[N/A]"), (48, "XX0000000028"), (22, 4)], [1]),
+        ("D", [(55, "[N/A]"), (48, "XX0000000036"), (22, 4)], [0]),
     ],
 )
 def test_the_partitions_of_a_request(msg_type, fields, expected):
     frame = FixEncoder("FIX.4.4", "A", "EXCH").encode(msg_type, encode_body(fields), 1, "now")
-    assert partitions_of(parse_message(frame), lambda symbol: int(symbol >= "M"), 2) == expected
+    message, isins = parse_message(frame), Isins({"NVDA": "XX0000000028"})
+    assert partitions_of(message, lambda symbol: int(symbol >= "M"), 2, isins) == expected
 
 
 def test_the_gateway_of_a_common_session_can_have_no_spare(tmp_path):

@@ -29,6 +29,10 @@ MISTAKES = [
     ("[fix]\nreset_daily = 'no'", ["fix.reset_daily", "'no'", "true or false"]),
     (f"{SESSION}version = 'FIX.4.3'", ["version", "'FIX.4.3'", '"FIX.4.2", "FIX.4.4"']),
     (f"{SESSION}max_messages_per_s = -1", ["max_messages_per_s", "-1", "0..1000000"]),
+    (f"{SESSION}custom_tags = [44]", ["custom_tags", "44", "no field of the exchange"]),
+    (f"{SESSION}custom_tags = [100000]", ["custom_tags", "100000", "1 to 99999"]),
+    (f"{SESSION}custom_tags = ['all']", ["custom_tags", "'all'", '["*"]']),
+    (f"{SESSION}custom_tags = 5001", ["custom_tags", "5001", "in a list"]),
 ]
 
 
@@ -74,6 +78,12 @@ def test_a_session_gets_its_version_and_its_limit() -> None:
     text = f"{SESSION}version = 'FIX.5.0SP2'\nmax_messages_per_s = 100"
     session = fix_gateway_settings(parse_text(text)).sessions["CLIENT1"]
     assert (session.version, session.max_messages_per_s) == ("FIX.5.0SP2", 100)
+
+
+@pytest.mark.parametrize("tags", [(), (5001, 1603), ("*",)])
+def test_a_session_gets_its_custom_tags(tags: tuple[int | str, ...]) -> None:
+    settings = fix_gateway_settings(parse_text(f"{SESSION}custom_tags = {list(tags)}"))
+    assert settings.sessions["CLIENT1"].custom_tags == tags
 
 
 def test_a_drop_copy_reads_all_firms_only_where_the_file_says_so():
