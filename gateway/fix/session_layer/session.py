@@ -71,6 +71,9 @@ an order. A client that has sent too many orders must still be able to cancel th
 _NEW_ORDER_LIST: Final = "E"
 _TRADE_CAPTURE_REPORT_ACK: Final = "AR"
 """It is not limited, because it gets no answer, and the exchange decides how many are due."""
+_IMPLIED_REQUEST_NS: Final = 2 * NS_PER_SECOND
+"""Some engines send NextExpectedMsgSeqNum(789) and ignore ours. Their orders wait behind the gap,
+so a ResendRequest follows soon."""
 _MESSAGES_PER_PIECE: Final = 2_000
 """Messages written in one turn; the rest of a burst or backlog follows when there is room."""
 _RESENT_PER_PIECE: Final = 500
@@ -261,6 +264,7 @@ class _InboundGap:
         self._stalled_since_ns = 0
         self._waits_for = 0  # the expected number when the request last made progress
         self._since_ns = 0
+        self._is_only_implied = False  # the request is NextExpectedMsgSeqNum(789) in our Logon
 
     def forget(self) -> None:
         """Forget the gap after a disconnect or a reset."""
@@ -283,14 +287,17 @@ class _InboundGap:
         """Whether the expected number is missing and not yet requested."""
         return self.asked_through < next_in <= self.last_missing
 
-    def asked(self, next_in: int, now_ns: int) -> None:
+    def asked(self, next_in: int, now_ns: int, *, is_only_implied: bool = False) -> None:
         """Record a request for next_in .. last_missing."""
+        self._is_only_implied = is_only_implied
         self.asked_through = self.last_missing
         self._waits_for = next_in
         self._since_ns = now_ns
 
     def is_overdue(self, next_in: int, now_ns: int, timeout_ns: int) -> bool:
         """Whether a request has made no progress for `timeout_ns`. Call it periodically."""
+        if self._is_only_implied:
+            timeout_ns = min(timeout_ns, _IMPLIED_REQUEST_NS)
         if next_in != self._waits_for:
             self._waits_for = next_in
             self._since_ns = now_ns
@@ -625,7 +632,7 @@ class FixSession:
         if has_gap and expected_text is None:
             self._ask_for_gap(now_ns)
         elif has_gap:  # the client sees our 789 and sends what is missing by itself
-            self._gap.asked(self.next_in, now_ns)
+            self._gap.asked(self.next_in, now_ns, is_only_implied=True)
         if expected < answer_seq:
             self._resends.append((expected, answer_seq))
         return None
