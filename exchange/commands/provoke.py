@@ -406,8 +406,8 @@ def _partition_for(config: Config, session: str, fault: Fault) -> int:
 
 
 def _add_counterparty(config: Config) -> None:
-    held = on_nodes(config, configuration)
-    if held is not None and COUNTERPARTY_SESSION in held.sessions:
+    held = on_nodes(config, configuration, [COUNTERPARTY.account])
+    if held is not None and held.accounts:
         return
     rows = (), (COUNTERPARTY,), (COUNTERPARTY_SESSION,)
     then = f". That adds the account {COUNTERPARTY.account}; ask for the fill again afterwards"

@@ -61,6 +61,7 @@ async def test_an_honest_engine_is_certified_and_the_report_has_the_evidence(tmp
         verdict = "CERTIFIED: CLIENT1 has passed all 17 checks\n"
         assert outcome.stdout == "".join(f"{name:22}  passed\n" for name in NAMES) + verdict
         assert "  > Send a limit order to buy 100 ZVZZT at 100.00.\n" in outcome.stderr
+        assert (outcome.stdout + outcome.stderr).count("added the house account") == 1
         assert await exchange.leader() != leader
         sections = {each.partition(":")[0]: each for each in path.read_text().split("\n\n")}
         assert sections["duplicate"].count("|150=F|39=1|") == 2

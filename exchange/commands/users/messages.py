@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import json
 import re
 from collections.abc import Iterator
 from datetime import UTC, datetime
@@ -143,7 +144,9 @@ def _text(field: Field) -> str:
     if field.tag is None:
         return field.value
     name = f"{field.name}({field.tag})" if field.name else field.tag
-    return f"{name}={field.value} ({field.meaning})" if field.meaning else f"{name}={field.value}"
+    # In quotes, a value with the separator cannot pass for two fields.
+    value = json.dumps(field.value, ensure_ascii=False) if "|" in field.value else field.value
+    return f"{name}={value} ({field.meaning})" if field.meaning else f"{name}={value}"
 
 
 def _first(fields: list[Field], tag: int) -> Field:

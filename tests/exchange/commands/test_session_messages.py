@@ -77,7 +77,8 @@ async def test_refused_logons_stand_among_the_messages_as_plain_text(tmp_path: P
         address = exchange.config.fix_address("CLIENT1")
         for sender, target in (("CLIENT1", "\x1b[2J\n\x9b"), ("BANZAI", "EXCH")):
             reader, writer = await asyncio.open_connection(*address)
-            logon = FixEncoder("FIX.4.4", sender, target).encode("A", "554=secret\x01", 1, "now")
+            time = "now | Price(44)=1"
+            logon = FixEncoder("FIX.4.4", sender, target).encode("A", "554=secret\x01", 1, time)
             writer.write(logon)
             assert await reader.read() == b""
             writer.close()
@@ -88,6 +89,7 @@ async def test_refused_logons_stand_among_the_messages_as_plain_text(tmp_path: P
         assert refusal.endswith("set TargetCompID=EXCH in the client")
         assert connected.startswith("note connected")
         of_stranger = await shown(exchange, "--messages", "BANZAI")
+        assert ' | SendingTime(52)="now | Price(44)=1" | ' in logon
         assert "'BANZAI' is not a session" in of_stranger[-1]
         assert (await shown(exchange, "--refused"))[2:] == [refusal, *of_stranger]
 
