@@ -26,6 +26,7 @@ RESENT_MEMO: Final = b"F97=Y\x01"
 
 _FIELD: Final = re.compile(rb"[^\x01]*\x01")
 _TAG: Final = re.compile(rb"([0-9]{1,9})=")
+_FIRST_USER_DEFINED: Final = 5_000
 _CAPACITY, _RULE_80A, _RESTRICTIONS = 528, 47, 529
 _PARTY_ID, _SOURCE, _ROLE, _SUB_ID, _SUB_ID_TYPE = 448, 447, 452, 523, 803
 _ORIGINATION, _ATTRIBUTE_TYPE, _ATTRIBUTE_VALUE = 1724, 2594, 2595
@@ -44,6 +45,7 @@ _GROUPS: Final = {
     768: (769, 770, 771),
     864: (865, 866, 867, 868),
     957: (958, 959, 960),
+    1868: (1869, 1870),
     2593: (2594, 2595),
 }
 GROUP_OF: Final = {member: count for count, members in _GROUPS.items() for member in members}
@@ -90,9 +92,19 @@ def echo_of(memo: bytes, rules: Rules, before: bytes = b"") -> bytes:
 def merged(earlier: bytes, later: bytes) -> bytes:
     """The fields of one FIX memo, but for those that a later one has, and then the later one's. A
     group is replaced as a whole."""
-    replaced = {_part_of(field) for field in _FIELD.findall(later, 1)}
-    kept = [field for field in _FIELD.findall(earlier, 1) if _part_of(field) not in replaced]
+    fields = _FIELD.findall(earlier, 1)
+    old, new = [*map(_part_of, fields)], [*map(_part_of, _FIELD.findall(later, 1))]
+    replaced = {*new, *_custom_group(old, new)}
+    kept = [field for field, part in zip(fields, old, strict=True) if part not in replaced]
     return FIX_MEMO + b"".join(kept) + later[1:]
+
+
+def _custom_group(old: list[int], new: list[int]) -> list[int]:
+    """The user-defined tags among `old`, if `new` may replace a group of them. A repeated tag shows
+    that there is a group, but only the member knows where it starts and ends."""
+    old, new = ([tag for tag in each if tag >= _FIRST_USER_DEFINED] for each in (old, new))
+    has_group = len(set(old)) < len(old) or len(set(new)) < len(new)
+    return old if has_group and not set(old).isdisjoint(new) else []
 
 
 def _part_of(field: bytes) -> int:
@@ -123,8 +135,17 @@ def further_fields(memo: bytes) -> dict[str, str]:
     for tag, value in fields_in(memo):
         if tag and tag not in _ATTRIBUTED and tag not in _OF_NO_RECORD:
             counts[tag] += 1
-            found[f"{tag}#{counts[tag]}" if counts[tag] > 1 else str(tag)] = value
+            found[f"{tag}#{counts[tag]}" if counts[tag] > 1 else str(tag)] = _as_text(value)
     return found
+
+
+def _as_text(value: str) -> str:
+    """FIX has no character set, and `value` has a character for each byte. Most engines that go
+    beyond ASCII send UTF-8."""
+    try:
+        return value.encode("latin-1").decode()
+    except UnicodeDecodeError:
+        return value
 
 
 def attribution_of(memo: bytes) -> Attribution:

@@ -30,6 +30,8 @@ the group NoValueChecks, and ComplianceText. Any other standard tag may be an in
 ABOUT_ONE_ORDER: Final = ("D", "F", "G", "H")
 
 _LOGON: Final = "A"
+_TEXT: Final = 58
+_WITH_FREE_TEXT: Final = (*ABOUT_ONE_ORDER, "E", "K", "q")
 _REQUIRED: Final = {"D": (11, 40, 54), "F": (11,), "G": (11, 40, 54), "H": (54,)}
 """The gateway needs no other field, or accepts another in its place."""
 _VALUES_OF_EVERY_VERSION: Final = (18, 22, 59, 77, 528, 529, 581, 582)
@@ -66,14 +68,17 @@ class CustomTags(NamedTuple):
         standard = []
         for tag, value in message.fields:
             if not self._tolerates(tag, dictionary, message.msg_type):
-                standard.append((tag, value))
-            elif not (value and value.isascii() and value.isprintable()):
+                # No report repeats the Text of a request, so it may be in any character set.
+                is_free = tag == _TEXT and value and message.msg_type in _WITH_FREE_TEXT
+                standard.append((tag, "text" if is_free else value))
+            elif not value:
+                text = f"tag {tag} has no value; send one, or leave the tag out"
+                return SessionReject(tag, SessionRejectReason.TAG_WITHOUT_VALUE, text)
+            elif not (value.isascii() and value.isprintable()):
                 text = f"tag {tag} {printable(value)} is not printable ASCII"
                 return SessionReject(tag, SessionRejectReason.INCORRECT_DATA_FORMAT, text)
-        if len(standard) < len(message.tags):
-            tags, values = zip(*standard, strict=True)
-            message = FixMessage(tags, values, message.is_plain)
-        return dictionary.validate(message)
+        tags, values = zip(*standard, strict=True)
+        return dictionary.validate(FixMessage(tags, values, message.is_plain))
 
     def _tolerates(self, tag: int, dictionary: FixDictionary, msg_type: str) -> bool:
         if msg_type == _LOGON and self.has_all and tag:  # such as the name and version of a client

@@ -23,6 +23,7 @@ from replicated_exchange.oms.terms import Terms
 
 FIX_FIELDS = (
     *(b"528=A\x01", b"526=a\x01", b"526=b\x01", b"453=1\x01448=A\x01", b"523=desk\x01"),
+    *(b"9100=2\x019101=a\x019101=b\x01", b"9100=1\x01", b"9101=c\x01", b"1869=1\x01"),
     *(b"9001=" + b"x" * 400 + b"\x01", b"9002=" + b"y" * 590 + b"\x01", b"x\x01", b"77=O"),
 )
 """The last two are not as a gateway writes them."""

@@ -79,7 +79,11 @@ def test_a_cancel_may_omit_its_side_but_not_contradict_it():
     [
         ("526=a|77=O|", "526=b|", "77=O|526=b|"),
         ("453=1|448=A|802=1|523=x|77=O|", "453=1|448=B|", "77=O|453=1|448=B|"),
-        ("9001=a|9001=b|9002=c|", "9001=d|", "9002=c|9001=d|"),
+        ("9001=a|9002=b|", "9001=c|", "9002=b|9001=c|"),
+        ("9100=2|9101=a|9102=1|9101=b|9102=2|77=O|", "9100=1|9101=c|", "77=O|9100=1|9101=c|"),
+        ("9100=1|9101=a|9102=1|", "9100=2|9101=b|9101=c|", "9100=2|9101=b|9101=c|"),
+        ("9100=2|9101=a|9101=b|", "9001=c|", "9100=2|9101=a|9101=b|9001=c|"),
+        ("1868=1|1869=1|1870=0|", "1868=0|", "1868=0|"),
     ],
 )
 def test_a_replace_changes_the_fields_and_groups_that_it_has(before, replace, after):
@@ -103,3 +107,8 @@ def test_the_records_have_each_further_field_under_its_tag():
     order = "S", 0, "", "a", "AAPL", BUY, LIMIT, DAY, 10, PRICE, None, said
     accepted, _ = new_market().apply((CommandKind.ENTER_ORDER, *order), 2)
     assert as_json(accepted)["fix_fields"] == expected
+
+
+@pytest.mark.parametrize("encoding", ["utf-8", "latin-1"])
+def test_the_records_have_a_text_beyond_ascii_as_it_was_written(encoding):
+    assert further_fields(b"F58=" + "Größe".encode(encoding) + b"\x01") == {"58": "Größe"}

@@ -8,6 +8,7 @@ that it can only send because it is tolerant, and every value.
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from functools import cache
 from typing import Final
 
@@ -22,11 +23,15 @@ from replicated_exchange.protocols.fix_validation import FixDictionary
 EXECUTION_REPORT: Final = "8"
 _OF_THE_EXCHANGE: Final = frozenset((TEXT, 12, 13, 479))
 """In a report, Text and the fields of a commission say what the exchange has to say."""
+_GROUPS: Final = frozenset(GROUP_OF.values())
+_NO_PARTY_IDS, _PARTY_ID = 453, 448
 _PARTY_ID_SOURCE, _PARTY_ROLE, _PARTY_SUB_ID_TYPE = 447, 452, 803
 CODES_OF_PARTIES: Final = (_PARTY_ID_SOURCE, _PARTY_ROLE, _PARTY_SUB_ID_TYPE)
 """An order may have any value in these fields, because regulators keep adding codes."""
 _PARTY_ID_SOURCES: Final = frozenset("123456789ABCDEFGHI")
 _UNASSIGNED_ROLE: Final = 23
+
+type _Field = tuple[int, str]
 
 
 def echo_text(memo: bytes, dialect: Dialect, msg_type: str = EXECUTION_REPORT) -> str:
@@ -34,8 +39,9 @@ def echo_text(memo: bytes, dialect: Dialect, msg_type: str = EXECUTION_REPORT) -
     return encode_body(echoed_fields(memo, dialect, msg_type)) if memo else ""
 
 
-def echoed_fields(memo: bytes, dialect: Dialect, msg_type: str) -> list[tuple[int, str]]:
-    """They keep their sequence, because a group of custom tags depends on it."""
+def echoed_fields(memo: bytes, dialect: Dialect, msg_type: str) -> list[_Field]:
+    """They keep their sequence, because a group of custom tags depends on it. Only the standard's
+    groups move behind the custom tags, which an engine would otherwise read as their members."""
     fields = fields_in(memo)
     # A gateway of release 0.5 leaves out the count of a group.
     tags = {tag for tag, _ in fields}
@@ -43,18 +49,40 @@ def echoed_fields(memo: bytes, dialect: Dialect, msg_type: str) -> list[tuple[in
     custom_tags = dialect.custom_tags
     if custom_tags:
         known = tolerant_echoes(dialect.dictionary, msg_type)
-        return [(tag, value) for tag, value in fields if tag in known or custom_tags.has(tag)]
+        fields = [(tag, value) for tag, value in fields if tag in known or custom_tags.has(tag)]
+        has_custom = any(tag not in known for tag, _ in fields)
+        return sorted(fields, key=lambda field: has_custom and _part(field[0]) in _GROUPS)
     known = standard_echoes(dialect.dictionary, msg_type)
-    unfit = {
-        _part(tag)
-        for tag, value in fields
-        if tag not in known or not _is_standard(tag, value, dialect)
-    }
+
+    def fits(field: _Field) -> bool:
+        return field[0] in known and _is_standard(*field, dialect)
+
+    fields = _with_fitting_parties(fields, fits)
+    unfit = {_part(field[0]) for field in fields if not fits(field)}
     return [(tag, value) for tag, value in fields if _part(tag) not in unfit]
 
 
+def _with_fitting_parties(fields: list[_Field], fits: Callable[[_Field], bool]) -> list[_Field]:
+    """Leave out each party that has an unfit field. The others are complete without it."""
+    parties: list[list[int]] = []
+    for place, (tag, _) in enumerate(fields):
+        if tag == _PARTY_ID:
+            parties.append([])
+        if parties and GROUP_OF.get(tag) == _NO_PARTY_IDS:
+            parties[-1].append(place)
+    unfit = [party for party in parties if not all(fits(fields[place]) for place in party)]
+    if len(unfit) in (0, len(parties)):
+        return fields
+    left_out, count = set().union(*unfit), str(len(parties) - len(unfit))
+    return [
+        (tag, count if tag == _NO_PARTY_IDS else value)
+        for place, (tag, value) in enumerate(fields)
+        if place not in left_out
+    ]
+
+
 def _part(tag: int) -> int:
-    """A group is echoed as a whole, or not at all."""
+    """The tag, or that of its group, which is echoed as a whole or not at all."""
     return GROUP_OF.get(tag, tag)
 
 

@@ -21,6 +21,10 @@ IDS: Final = frozenset((48, 455))
 _ISIN, _EXCHANGE_SYMBOL = "4", "8"  # SecurityIDSource(22), SecurityAltIDSource(456)
 _UNKNOWN_SYMBOL: Final = 1  # OrdRejReason(103)
 _NO_INSTRUMENT: Final = Refusal(_UNKNOWN_SYMBOL, "Symbol(55) is missing; send it or SecurityID(48)")
+_NO_SOURCE: Final = {
+    tag: Refusal(_UNKNOWN_SYMBOL, f"{name} is missing; send 4 (ISIN) or 8 (exchange symbol)")
+    for tag, name in ((48, "SecurityIDSource(22)"), (455, "SecurityAltIDSource(456)"))
+}
 _USE_A_SOURCE: Final = "leave it out, or use the source 4 (ISIN) or 8 (exchange symbol)"
 
 
@@ -60,6 +64,8 @@ def symbol_of(request: FixMessage, isins: Isins) -> str | Refusal:
     if not ids:
         return request.get(55) or _NO_INSTRUMENT
     for each in ids:
+        if not each.source:
+            return _NO_SOURCE[each.tag]
         if each.source not in (_ISIN, _EXCHANGE_SYMBOL):
             return not_supported(each.tag, each.value, _USE_A_SOURCE)
         if symbol == NO_SYMBOL:

@@ -2,7 +2,7 @@
 #include "base/wire.h"
 #include "run.h"
 
-enum { SOH = 1, MOST_DIGITS = 9 };
+enum { SOH = 1, MOST_DIGITS = 9, FIRST_USER_DEFINED = 5000 };
 
 /* attribution.GROUP_OF */
 static uint32_t part_of_tag(uint32_t tag)
@@ -16,6 +16,7 @@ static uint32_t part_of_tag(uint32_t tag)
     case 769: case 770: case 771: return 768;
     case 865: case 866: case 867: case 868: return 864;
     case 958: case 959: case 960: return 957;
+    case 1869: case 1870: return 1868;
     case 2594: case 2595: return 2593;
     // clang-format on
     default: return tag;
@@ -46,11 +47,38 @@ static Text fields_of_memo(Text memo)
     return (Text){memo.at + 1, memo.size - 1};
 }
 
+static bool has_part(Text fields, uint32_t part)
+{
+    for (Text field; (field = take_field(&fields)).size;)
+        if (part_of(field) == part)
+            return true;
+    return false;
+}
+
+/* Whether a user-defined tag of `fields` is also in `others`, or without these, repeated. */
+static bool has_custom_tag_again(Text fields, const Text *others)
+{
+    for (Text field; (field = take_field(&fields)).size;) {
+        uint32_t part = part_of(field);
+        if (part >= FIRST_USER_DEFINED && has_part(others ? *others : fields, part))
+            return true;
+    }
+    return false;
+}
+
+/* attribution._custom_group */
+static bool replaces_custom_group(Text old, Text new)
+{
+    bool has_group = has_custom_tag_again(old, NULL) || has_custom_tag_again(new, NULL);
+    return has_group && has_custom_tag_again(old, &new);
+}
+
 /* attribution.merged, in `room`. It is `later` alone if the result would not fit there. */
 static Text merged(Text earlier, Text later, uint8_t room[LONGEST_FIX_MEMO])
 {
     if (later.size > LONGEST_FIX_MEMO)
         return later;
+    bool drops_custom = replaces_custom_group(fields_of_memo(earlier), fields_of_memo(later));
     uint32_t replaced[LONGEST_FIX_MEMO];
     size_t count = 0, size = 1;
     for (Text left = fields_of_memo(later), field; (field = take_field(&left)).size;) {
@@ -63,7 +91,7 @@ static Text merged(Text earlier, Text later, uint8_t room[LONGEST_FIX_MEMO])
         size_t place = 0;
         while (place < count && replaced[place] != part)
             place++;
-        if (place < count)
+        if (place < count || (drops_custom && part >= FIRST_USER_DEFINED))
             continue;
         if (size + field.size + later.size - 1 > LONGEST_FIX_MEMO)
             return later;

@@ -41,7 +41,7 @@ pytestmark = pytest.mark.skipif(not native.IS_COMPILED, reason=native.WHY_NOT)
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", seeds(range(3), in_ci=2))
 def test_valid_flow_runs_in_the_core(tmp_path, seed):
-    counters = RandomRun(tmp_path, seed, spoiled=0).play(70)
+    counters = RandomRun(tmp_path, seed, spoiled=0).play(150)
     assert counters["commands"] > 300
     assert counters["compiled_in"] > 0.95 * counters["commands"]
     assert counters["compiled_out"] > 0.99 * counters["reports"] > 1_000

@@ -61,7 +61,8 @@ def test_the_gateway_does_what_the_page_says(dialect):
 
 
 def test_the_rules_know_the_groups_that_an_order_keeps():
-    kept = (field for field in order_layout() if field.tag not in order_fields.NOT_KEPT)
+    kept = [field for field in order_layout() if field.tag not in order_fields.NOT_KEPT]
+    kept += parse_layout("1868(1869 1870)")  # custom tags whose layout is known
     assert {tag: field.tag for field in kept for tag in tags_of(field.members)} == GROUP_OF
 
 
@@ -79,8 +80,34 @@ def test_a_reader_gets_only_the_custom_tags_and_codes_that_it_tolerates():
 
     assert echo("FIX.4.2") == "77=O|"
     assert echo("FIX.4.4") == "526=s|77=O|"
-    assert echo("FIX.4.4", 9002) == "526=s|9002=b|528=M|453=1|448=X|452=122|77=O|"
-    assert echo("FIX.4.2", "*") == memo[1:].decode().replace("\x01", "|")
+    assert echo("FIX.4.4", 9002) == "526=s|9002=b|528=M|77=O|453=1|448=X|452=122|"
+    assert echo("FIX.4.2", "*") == "526=s|9001=a|9002=b|528=M|77=O|453=1|448=X|452=122|"
+
+
+@pytest.mark.parametrize(
+    ("sent", "echoed"),
+    [
+        ("453=0|9001=a|", "9001=a|453=0|"),
+        ("453=2|448=X|9001=a|448=Y|", "9001=a|453=2|448=X|448=Y|"),
+        ("453=1|448=X|77=O|", "453=1|448=X|77=O|"),
+    ],
+)
+def test_no_custom_tag_follows_a_member_of_a_standard_group(sent, echoed):
+    memo = f"F{sent}".replace("|", "\x01").encode()
+    assert echo_text(memo, DIALECTS["FIX.4.4"].tolerating("*")).replace("\x01", "|") == echoed
+
+
+@pytest.mark.usefixtures("both_ways")
+@pytest.mark.parametrize("text", ["Größe 5 €".encode().decode("latin-1"), "one\ttwo"])
+def test_a_tolerant_session_may_send_any_text(tmp_path, text):
+    lines = [
+        "set custom_tags *",
+        "-> 35=A|34=1|98=0|108=30",
+        f"-> 35=D|34=2|58={text}|{ORDER[:-1]}",
+    ]
+    player = ScriptPlayer(tmp_path)
+    assert "|150=0|" in player.play(lines)[-1]
+    assert "|150=4|" in player.play([f"-> 35=F|34=3|11=c|41=a|55=AAPL|58={text}"])[-1]
 
 
 @pytest.mark.usefixtures("both_ways")
