@@ -20,6 +20,7 @@ import struct
 import zlib
 from collections.abc import Iterator
 from enum import IntEnum
+from functools import cache
 from pathlib import Path
 from typing import Final, Literal, NamedTuple
 from urllib.parse import quote
@@ -103,10 +104,18 @@ def entry(kind: Kind, time_ns: int, data: bytes) -> bytes:
     return ENTRY.pack(kind, time_ns, len(data)) + data
 
 
+@cache
+def _compressor() -> zstd.ZstdCompressor:
+    """A new one for each block would cost fresh pages of memory."""
+    return zstd.ZstdCompressor(_FAST_LEVEL)
+
+
 def block(entries: bytes) -> bytes:
     """The stores have each report already, and without compression the log would double the
     gateway's writes."""
-    packed = zstd.compress(entries, _FAST_LEVEL) if _HAS_ZSTD else entries
+    packed = (
+        _compressor().compress(entries, zstd.ZstdCompressor.FLUSH_FRAME) if _HAS_ZSTD else entries
+    )
     return _BLOCK.pack(len(packed), zlib.crc32(packed)) + packed
 
 
