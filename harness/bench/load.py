@@ -220,9 +220,7 @@ class Market:
         further = {"accounts": ["*"]} if population.accounts > self.clients else {}
         for number, name in enumerate(self.client_names):
             own = {"account": f"BENCH{number + 1}", "gateway": number % self.gateways + 1}
-            tolerant = (
-                {"custom_tags": ["*"]} if Property.CUSTOM_TAGS in population.properties else {}
-            )
+            tolerant = {"custom_tags": ["*"]} if Property.PARTIES in population.properties else {}
             tables.append(toml_table("fix_sessions", comp_id=name, **own, **further, **tolerant))
         return tables
 

@@ -46,7 +46,6 @@ class Property(StrEnum):
     INSTRUMENTS = "instruments"
     UUIDS = "uuids"
     PARTIES = "parties"
-    CUSTOM_TAGS = "custom-tags"
     DRIFT = "drift"
     REJECTIONS = "rejections"
     GTD = "gtd"
@@ -174,7 +173,6 @@ class MarketFlow:
         has = population.properties.__contains__
         self._drifts = has(Property.DRIFT)
         self._has_parties = has(Property.PARTIES)
-        self._has_custom_tags = has(Property.CUSTOM_TAGS)
         self._names_accounts = has(Property.ACCOUNTS)
         self._refused = _REJECTED + _LATE if has(Property.REJECTIONS) else 0.0
         self._gtd = _GTD / _RESTING if has(Property.GTD) else 0.0
@@ -306,7 +304,7 @@ class MarketFlow:
 
     def _references(self, order: Order) -> str:
         """A second ID and two custom tags, whose values differ from order to order."""
-        if not self._has_custom_tags:
+        if not self._has_parties:
             return ""
         strategy = _ALGORITHMS[order.key % len(_ALGORITHMS)]
         return f"526=P{order.key}\x019001={strategy}\x0120001=W{order.key * 7_919 % 1_000_003}\x01"

@@ -119,8 +119,8 @@ def flow_options(flow: str | None, clients: int, symbols: int) -> Callable[[Func
             metavar="NAME,...",
             help="Give the flow market only these properties, or none. accounts: 2,000 cash and "
             "margin accounts, chosen with a skew. instruments: 1,000, chosen with a skew. uuids: "
-            "as ClOrdIDs. parties: Parties and Text. custom-tags: a second ID and two custom "
-            "tags. drift: moving prices and deep books. "
+            "as ClOrdIDs. parties: Parties, Text, a second ID and two custom tags. "
+            "drift: moving prices and deep books. "
             "rejections: 3 % rejections and late cancels. gtd: 10 % of the orders. stops: 5 % "
             "stops and brackets.  [default: all]",
         ),
