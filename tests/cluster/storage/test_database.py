@@ -6,6 +6,7 @@ import asyncio
 import sqlite3
 import threading
 from contextlib import closing
+from functools import partial
 from random import Random
 from unittest.mock import Mock
 
@@ -177,12 +178,18 @@ def test_a_slow_disk_blocks_the_source_of_too_many_rows(tmp_path, monkeypatch):
 
 
 def test_parties_take_turns(tmp_path):
+    order, all_have_asked = [], threading.Event()
+
+    def query(who, _connection):
+        all_have_asked.wait()  # or the first one may end before the others have begun
+        order.append(who)
+
     async def run():
-        order = []
         with closing(Readers(tmp_path / "a.db")) as readers:
-            await asyncio.gather(
-                *(readers.read(who, lambda _, who=who: order.append(who)) for who in "aaaaaab")
-            )
+            reads = asyncio.gather(*(readers.read(who, partial(query, who)) for who in "aaaaaab"))
+            await asyncio.sleep(0)
+            all_have_asked.set()
+            await reads
         assert "".join(order) == "abaaaaa"
 
     asyncio.run(run())
