@@ -233,7 +233,7 @@ def _merge(running: Any, wanted: Any, field: str) -> tuple[dict[str, Any], Chang
         if clients.get(name) == client:
             continue
         if name in clients:
-            merged = _with_credentials(clients[name], client)
+            merged = _with_live_settings(clients[name], client)
             if merged != clients[name]:
                 clients[name] = merged
                 changes.changed.append(name)
@@ -248,9 +248,9 @@ def _merge(running: Any, wanted: Any, field: str) -> tuple[dict[str, Any], Chang
     return clients, changes
 
 
-def _with_credentials(running: Any, wanted: Any) -> Any:
-    """A client with the wanted credentials, and a drop copy with the wanted sessions."""
-    keys = (*_CREDENTIALS, "copies_of", "copied_accounts", "copies_by_default")
+def _with_live_settings(running: Any, wanted: Any) -> Any:
+    """A client with the wanted credentials and custom tags, and a drop copy with its sessions."""
+    keys = (*_CREDENTIALS, "custom_tags", "copies_of", "copied_accounts", "copies_by_default")
     taken = {key: getattr(wanted, key) for key in keys if hasattr(wanted, key)}
     return dataclasses.replace(running, **taken)
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import shutil
 import ssl
 from dataclasses import replace
@@ -12,7 +13,7 @@ from support.embedded import embedded_exchange, new_embedded_exchange, started, 
 from support.new_members import reports_of_a_trade
 from support.spare_lab import spare_lab
 
-from replicated_exchange.clients.fix_client import FixClient, FixClientError
+from replicated_exchange.clients.fix_client import FixClient, FixClientError, new_order_single
 from replicated_exchange.exchange.config import added_sessions, location
 from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.file import load
@@ -224,3 +225,25 @@ async def test_apply_advises_no_restart_for_an_account_that_cannot_change(tmp_pa
     assert "MYFIRM (MYFIRM)" in output
     assert "or list the account under `accounts`" in output
     assert "needs a restart" not in output
+
+
+@pytest.mark.embedded
+async def test_apply_changes_the_custom_tags_of_a_session_that_is_logged_on(tmp_path):
+    session = '\n[[fix_sessions]]\ncomp_id = "DESK"\naccount = "ACC3"\n'
+    async with embedded_exchange(tmp_path, more=session) as exchange:
+        answers = asyncio.Queue()
+        address = exchange.config.fix_address("DESK")
+        client = FixClient(address, "DESK", lambda message, _: answers.put_nowait(message))
+        await client.start()
+
+        async def answer_to(name):
+            client.send("D", [*new_order_single(name, "AAPL", 1, 10, "100"), (9001, "x")])
+            answer = await asyncio.wait_for(answers.get(), 30)
+            return answer.msg_type, answer.get(9001)
+
+        assert await answer_to("a") == ("3", None)
+        source = exchange.config.source
+        source.write_text(source.read_text().replace(session, f"{session}custom_tags = [9001]\n"))
+        assert "needs a restart" not in await exchange.output("config", "apply")
+        assert await answer_to("b") == ("8", "x")
+        await client.stop()
