@@ -15,6 +15,7 @@ import re
 import zlib
 from collections.abc import Callable, Iterable, Sequence
 from datetime import UTC, datetime
+from itertools import pairwise
 from typing import Any
 
 from replicated_exchange import native
@@ -103,6 +104,19 @@ class FixMessage:
     def has_any(self, tags: frozenset[int]) -> bool:
         """True when at least one of `tags` is in the message."""
         return not tags.isdisjoint(self.tags)
+
+    def entries(self, first_tag: int, *, with_head: bool = False) -> list[FixMessage]:
+        """Each entry of the group that starts with this tag, as a message. The last one also has
+        the fields behind the group, and `with_head` gives each of them all fields before it."""
+        tags, values = self.tags, tuple(self.values)
+        starts = [place for place, tag in enumerate(tags) if tag == first_tag]
+        head = slice(starts[0] if starts and with_head else 3)  # up to MsgType(35)
+        return [
+            FixMessage(
+                tags[head] + tags[start:end], values[head] + values[start:end], self.is_plain
+            )
+            for start, end in pairwise((*starts, len(tags)))
+        ]
 
     def __repr__(self) -> str:
         return "|".join(f"{tag}={value}" for tag, value in self.fields)

@@ -82,6 +82,7 @@ def copied_message(
     another one, which therefore gets no template."""
     if event[0] not in COPIED_KINDS:
         raise ValueError(f"an event of kind {event[0]} is not copied")
+    dialect = dialect._replace(reads_own_orders=False) if dialect.custom_tags else dialect
     msg_type, body = application_message(event, event_seq, transact_time, dialect, notes)
     is_marked = dialect.defines(797) and event[0] not in _WITHOUT_MARK
     record = decode(event)

@@ -40,6 +40,22 @@ async def test_an_isin_names_the_instrument_of_any_partition(tmp_path):
         )
 
 
+async def test_a_linked_list_and_a_mass_cancel_reach_the_partition_of_their_isin(tmp_path):
+    async with trading(tmp_path) as (exchange, member):
+        await set_isins(exchange)
+        await member.ask("D", (11, "home"), *terms("AAPL", AAPL))
+        pair = [(66, "L"), (394, 3), (1385, 2), (68, 2), (73, 2)]
+        for side, price in ((1, 99), (2, 105)):
+            pair += [(11, f"l{side}"), (67, side), (55, "[N/A]"), (48, NVDA), (22, 4), (54, side)]
+            pair += [(38, 30), (40, 2), (44, price)]
+        member.client.send("E", pair)
+        await until(lambda: member.told("l1") and member.told("l2"))
+        assert open_orders(exchange, 1) == ["l1", "l2"]
+        await member.ask("q", (11, "all"), (530, 1), (55, "[N/A]"), (48, NVDA), (22, 4), now())
+        await until(lambda: open_orders(exchange, 1) == [])
+        assert open_orders(exchange, 0) == ["home"]
+
+
 async def test_the_fields_of_an_order_outlive_the_leader_and_the_gateway(tmp_path):
     async with embedded_exchange(tmp_path, partitions=2, more=READER) as exchange:
         await exchange.catch_up()

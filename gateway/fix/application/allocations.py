@@ -11,7 +11,13 @@ from typing import Final, NamedTuple
 
 from replicated_exchange.gateway.average_price import StatedPrice, stated_price
 from replicated_exchange.gateway.fix.application.dialects import Dialect
-from replicated_exchange.gateway.fix.application.terms import SHARES, Refusal, not_supported
+from replicated_exchange.gateway.fix.application.terms import (
+    SHARES,
+    SIDES,
+    USE_A_SIDE,
+    Refusal,
+    not_supported,
+)
 from replicated_exchange.gateway.fix.application.texts import Message
 from replicated_exchange.oms.commands import AllocateShares, CommandKind
 from replicated_exchange.oms.events import AllocationAnswered
@@ -36,7 +42,6 @@ _CODES: Final[dict[int, int]] = {
     AllocationRefusal.WRONG_PRICE: _AVERAGE_PRICE,
     AllocationRefusal.MISMATCH: _MISMATCH,
 }
-_SIDES: Final = {"1": 1, "2": 2, "5": 5}
 _LONGEST_ID, _LONGEST_ACCOUNT, _MOST_DIGITS = 64, 16, 18
 
 
@@ -51,7 +56,9 @@ class Rejection(NamedTuple):
         return cls(_OTHER, refusal.text)
 
 
-def read_allocation(message: FixMessage, seq: int, session: str) -> AllocateShares | Rejection:
+def read_allocation(
+    message: FixMessage, seq: int, session: str, symbol: str
+) -> AllocateShares | Rejection:
     """The command of a validated AllocationInstruction."""
     get = message.get
     action, replaces = get(71), get(72) or ""
@@ -65,9 +72,9 @@ def read_allocation(message: FixMessage, seq: int, session: str) -> AllocateShar
     alloc_id = get(70) or ""
     if action == _CANCEL:
         return AllocateShares(kind, session, seq, alloc_id, replaces, orders=(), shares=())
-    side = _SIDES.get(get(54) or "")
+    side = SIDES.get(get(54) or "")
     if side is None:
-        return _not_supported(54, get(54), "use 1 (buy), 2 (sell), 5 (sell short)")
+        return _not_supported(54, get(54), USE_A_SIDE)
     if rejection := next(_unsupported(message), None):
         return rejection
     orders, shares, price = _orders(message), _shares(message), _price(message)
@@ -85,7 +92,7 @@ def read_allocation(message: FixMessage, seq: int, session: str) -> AllocateShar
         replaces,
         orders,
         shares,
-        symbol=get(55) or "",
+        symbol=symbol,
         side=side,
         quantity=sum(quantity for _, quantity in shares),
         avg_price=price.price,

@@ -14,10 +14,7 @@ from __future__ import annotations
 from typing import Final
 
 from replicated_exchange.gateway.fix.application.dialects import Dialect
-from replicated_exchange.gateway.fix.application.linked_orders import (
-    split_orders,
-    unsupported_instruction,
-)
+from replicated_exchange.gateway.fix.application.linked_orders import unsupported_instruction
 from replicated_exchange.gateway.fix.application.reports import EXECUTION_REPORT, LIST_STATUS
 from replicated_exchange.gateway.fix.application.requests import (
     MAX_ID_LENGTH,
@@ -73,7 +70,7 @@ def is_copy(message: FixMessage) -> bool:
 
 def read_orders(basket: FixMessage, sender: Sender) -> list[BasketOrder] | str:
     """The orders of a validated basket; or Text(58) of the reason why none is entered."""
-    entries = split_orders(basket)
+    entries = basket.entries(11, with_head=True)
     if text := unsupported_instruction(basket):
         return text
     if not 0 < len(entries) <= MAX_ORDERS:

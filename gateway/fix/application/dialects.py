@@ -60,6 +60,8 @@ class Dialect(NamedTuple):
     """The last PartyRole(452) and the last PartySubIDType(803) of the standard."""
     custom_tags: CustomTags = NO_CUSTOM_TAGS
     """Those of the session."""
+    reads_own_orders: bool = True
+    """It is false for a drop copy, whose engine cannot know the groups that members make up."""
 
     def tolerating(self, custom_tags: Collection[int | str]) -> Dialect:
         """This version for a session with this setting."""

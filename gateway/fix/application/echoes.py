@@ -49,9 +49,11 @@ def echoed_fields(memo: bytes, dialect: Dialect, msg_type: str) -> list[_Field]:
     custom_tags = dialect.custom_tags
     if custom_tags:
         known = tolerant_echoes(dialect.dictionary, msg_type)
-        fields = [(tag, value) for tag, value in fields if tag in known or custom_tags.has(tag)]
-        has_custom = any(tag not in known for tag, _ in fields)
-        return sorted(fields, key=lambda field: has_custom and _part(field[0]) in _GROUPS)
+        custom = [tag for tag, _ in fields if tag not in known and custom_tags.has(tag)]
+        if not dialect.reads_own_orders and len(set(custom)) < len(custom):
+            custom = []  # an engine would reject the report for the repeated tag
+        fields = [(tag, value) for tag, value in fields if tag in known or tag in custom]
+        return sorted(fields, key=lambda field: bool(custom) and _part(field[0]) in _GROUPS)
     known = standard_echoes(dialect.dictionary, msg_type)
 
     def fits(field: _Field) -> bool:

@@ -10,12 +10,14 @@ from collections.abc import Mapping
 from itertools import pairwise
 from typing import Final, NamedTuple
 
-from replicated_exchange.gateway.fix.application.terms import Refusal, not_supported
+from replicated_exchange.gateway.fix.application.terms import OTHER_REASON, Refusal, not_supported
 from replicated_exchange.protocols.fix import FixMessage
 from replicated_exchange.protocols.fix_validation import printable
 
 NO_SYMBOL: Final = "[N/A]"
 """Symbol(55) of a request that has an ID instead, or of a report about no single instrument."""
+MAX_NAME_LENGTH: Final = 16
+"""Of a symbol or an account in a command."""
 ISIN_LENGTH: Final = 12
 IDS: Final = frozenset((48, 455))
 _ISIN, _EXCHANGE_SYMBOL = "4", "8"  # SecurityIDSource(22), SecurityAltIDSource(456)
@@ -25,6 +27,7 @@ _NO_SOURCE: Final = {
     tag: Refusal(_UNKNOWN_SYMBOL, f"{name} is missing; send 4 (ISIN) or 8 (exchange symbol)")
     for tag, name in ((48, "SecurityIDSource(22)"), (455, "SecurityAltIDSource(456)"))
 }
+_LONG_SYMBOL: Final = Refusal(OTHER_REASON, f"A symbol has at most {MAX_NAME_LENGTH} characters")
 _USE_A_SOURCE: Final = "leave it out, or use the source 4 (ISIN) or 8 (exchange symbol)"
 
 
@@ -80,7 +83,14 @@ def symbol_of(request: FixMessage, isins: Isins) -> str | Refusal:
             return not_supported(each.tag, each.value, "leave it out")
         if each.source == _ISIN and (problem := _contradiction(symbol, each.value, isins)):
             return Refusal(_UNKNOWN_SYMBOL, f"{problem}: correct the symbol or the ISIN")
-    return symbol
+    return symbol if len(symbol) <= MAX_NAME_LENGTH else _LONG_SYMBOL
+
+
+def named_symbol(request: FixMessage, isins: Isins) -> str:
+    """The symbol of a request that trades nothing, and so is not refused for its IDs. They count
+    only in the place of a symbol."""
+    symbol = symbol_of(request, isins)
+    return symbol if isinstance(symbol, str) else request.get(55) or NO_SYMBOL
 
 
 def _ids_of(request: FixMessage) -> list[_Id]:

@@ -6,7 +6,6 @@ The state machine checks that the orders fit together.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from itertools import pairwise
 from typing import Final
 
 from replicated_exchange.gateway.fix.application.terms import not_supported
@@ -32,21 +31,10 @@ def unsupported_instruction(message: FixMessage) -> str | None:
     return None
 
 
-def split_orders(message: FixMessage) -> list[FixMessage]:
-    """Each order of a validated list as a message with the list's header."""
-    tags, values = message.tags, tuple(message.values)
-    starts = [place for place, tag in enumerate(tags) if tag == 11]
-    head = slice(starts[0] if starts else 0)
-    return [
-        FixMessage(tags[head] + tags[start:end], values[head] + values[start:end], message.is_plain)
-        for start, end in pairwise((*starts, len(tags)))
-    ]
-
-
 def read_entries(message: FixMessage) -> list[FixMessage] | str:
     """The orders of a list with a ContingencyType(1385); or Text(58) of the reason why the list is
     not supported. A list without that field is a basket (baskets.py)."""
-    get, entries = message.get, split_orders(message)
+    get, entries = message.get, message.entries(11, with_head=True)
     contingency = get(1385)
     if contingency not in (_ONE_TRIGGERS_THE_OTHER, *_OF_A_PAIR):
         return not_supported(1385, contingency, _USE_A_TYPE).text

@@ -29,7 +29,13 @@ from replicated_exchange.gateway.fix.application.allocations import (
 )
 from replicated_exchange.gateway.fix.application.dialects import Dialect
 from replicated_exchange.gateway.fix.application.echoes import echo_text
-from replicated_exchange.gateway.fix.application.instruments import NO_SYMBOL, Isins, symbol_of
+from replicated_exchange.gateway.fix.application.instruments import (
+    MAX_NAME_LENGTH,
+    NO_SYMBOL,
+    Isins,
+    named_symbol,
+    symbol_of,
+)
 from replicated_exchange.gateway.fix.application.linked_orders import arranged, read_entries
 from replicated_exchange.gateway.fix.application.open_requests import MAX_SYMBOLS, Notes
 from replicated_exchange.gateway.fix.application.order_fields import (
@@ -59,8 +65,10 @@ from replicated_exchange.gateway.fix.application.terms import (
     INCORRECT_QUANTITY,
     OTHER_REASON,
     SHARES,
+    SIDES,
     TERM_TAGS,
     TOO_LATE_TO_ENTER,
+    USE_A_SIDE,
     Refusal,
     not_supported,
     read_terms,
@@ -109,7 +117,6 @@ BUSINESS_MESSAGE_REJECT: Final = "j"
 REJECTS: Final = frozenset(("3", BUSINESS_MESSAGE_REJECT))
 """Logged but not answered, or both sides would keep rejecting each other's rejects."""
 MAX_ID_LENGTH: Final = 64
-MAX_NAME_LENGTH: Final = 16
 
 OTHER: Final = 0  # BusinessRejectReason(380)
 UNSUPPORTED_MESSAGE: Final = 3
@@ -184,8 +191,6 @@ _ENTER: Final = int(CommandKind.ENTER_ORDER)
 _REPLACE: Final = int(CommandKind.REPLACE_ORDER)
 _CANCEL: Final = int(CommandKind.CANCEL_ORDER)
 _QUERY: Final = int(CommandKind.QUERY_ORDER)
-_SIDES: Final = {"1": 1, "2": 2, "5": 5, "6": 6}
-_USE_A_SIDE: Final = "use 1 (buy), 2 (sell), 5 (sell short), 6 (sell short exempt)"
 _EX_DESTINATION: Final = 100
 _CHECKED: Final = REFUSED | RESTATING | {_EX_DESTINATION}
 """The fields that are refused unless they have the value of `_usual`."""
@@ -321,7 +326,7 @@ def _asked(message: FixMessage, now: str, sender: Sender, default_time: int) -> 
     time in force of a message without TimeInForce(59)."""
     get = message.get
     dialect = sender.dialect
-    side = _SIDES.get(get(54) or "")
+    side = SIDES.get(get(54) or "")
     order_type = dialect.order_types.get(get(40) or "")
     time_text = get(59)
     time_in_force = dialect.times_in_force.get(time_text) if time_text else default_time
@@ -338,13 +343,13 @@ def _asked(message: FixMessage, now: str, sender: Sender, default_time: int) -> 
                 return not_supported(
                     tag, found, f"leave it out, or use {' or '.join(DESTINATIONS)}"
                 )
-    symbol = _symbol(message, sender)
+    symbol = symbol_of(message, sender.isins)
     if isinstance(symbol, Refusal):
         return symbol
     if get(21) == _MANUAL:
         return not_supported(21, _MANUAL, "use 1 or 2 (automated)")
     if side is None:
-        return not_supported(54, get(54), _USE_A_SIDE)
+        return not_supported(54, get(54), USE_A_SIDE)
     if order_type is None:
         order_type = dialect.types_at_the_close.get(get(40) or "")
         if order_type is None:
@@ -375,20 +380,6 @@ def _asked(message: FixMessage, now: str, sender: Sender, default_time: int) -> 
     elif (price := parse_fix_price(price_text)) is None:
         return Refusal(OTHER_REASON, f"Price(44) {price_text[:40]} is not {A_PRICE}")
     return _Asked(symbol, side, order_type, time_in_force, quantity, price, terms)
-
-
-def _symbol(message: FixMessage, sender: Sender) -> str | Refusal:
-    """The symbol of a request about one order."""
-    symbol = symbol_of(message, sender.isins)
-    if isinstance(symbol, str) and len(symbol) > MAX_NAME_LENGTH:  # from an ID
-        return Refusal(OTHER_REASON, f"A symbol has at most {MAX_NAME_LENGTH} characters")
-    return symbol
-
-
-def _symbol_as_sent(message: FixMessage, sender: Sender) -> str:
-    """The symbol for a request that is not refused for its other IDs."""
-    symbol = _symbol(message, sender)
-    return (message.get(55) or NO_SYMBOL) if isinstance(symbol, Refusal) else symbol
 
 
 def _is_of_an_earlier_day(message: FixMessage, sender: Sender) -> bool:
@@ -446,7 +437,7 @@ def order_rejected(
         (150, "8"),
         (39, "8"),
         (1, get(1) or sender.account),
-        (55, _symbol_as_sent(message, sender)),
+        (55, named_symbol(message, sender.isins)),
         (54, get(54)),
         *echoed,
         (103, sender.dialect.code(103, refusal.ord_rej_reason)),
@@ -503,8 +494,8 @@ def _not_representable(message: FixMessage, sender: Sender) -> _Asked:
     types = {**sender.dialect.order_types, **sender.dialect.types_at_the_close}
     order_type = types.get(get(40) or "", 0)
     time_in_force = sender.dialect.times_in_force.get(get(59) or "", SAME_TIME_IN_FORCE)
-    side = _SIDES.get(get(54) or "", 0)
-    kind = _symbol_as_sent(message, sender), side, order_type, time_in_force
+    side = SIDES.get(get(54) or "", 0)
+    kind = named_symbol(message, sender.isins), side, order_type, time_in_force
     return _Asked(*kind, NOT_REPRESENTABLE, NOT_REPRESENTABLE, None)
 
 
@@ -513,9 +504,9 @@ def cancel(message: FixMessage, seq: int, now: str, sender: Sender) -> Outcome:
     get = message.get
     if get(41) is None:
         return missing_id_reject(message, seq, 41)
-    side = SAME_SIDE if get(54) is None else _SIDES.get(get(54) or "", 0)
+    side = SAME_SIDE if get(54) is None else SIDES.get(get(54) or "", 0)
     if side == 0:
-        sender.notes.add(f"9{get(11)}", not_supported(54, get(54), _USE_A_SIDE).text)
+        sender.notes.add(f"9{get(11)}", not_supported(54, get(54), USE_A_SIDE).text)
     memo = memo_of(message)
     if refusal_of_size(message, memo):  # a cancel must not fail for what describes it
         memo = b""
@@ -525,7 +516,7 @@ def cancel(message: FixMessage, seq: int, now: str, sender: Sender) -> Outcome:
         seq,
         cl_ord_id=get(11) or "",
         orig_cl_ord_id=get(41) or "",
-        symbol=_symbol_as_sent(message, sender),
+        symbol=named_symbol(message, sender.isins),
         side=side,
         order_id=_given_order_id(message),
         memo=memo,
@@ -551,11 +542,11 @@ def query(message: FixMessage, seq: int, now: str, sender: Sender) -> Outcome:
     get = message.get
     if get(11) is None:
         return missing_id_reject(message, seq, 11)
-    side = _SIDES.get(get(54) or "", 0)
+    side = SIDES.get(get(54) or "", 0)
     if side == 0:
-        return business_reject(message, seq, OTHER, not_supported(54, get(54), _USE_A_SIDE).text)
+        return business_reject(message, seq, OTHER, not_supported(54, get(54), USE_A_SIDE).text)
     sender.notes.add(f"I{get(11)}", get(790) or "")
-    symbol = _symbol_as_sent(message, sender)
+    symbol = named_symbol(message, sender.isins)
     return (QueryOrder(_QUERY, sender.session, seq, get(11) or "", symbol, side),)
 
 
@@ -576,7 +567,7 @@ _MAX_DEPTH_DIGITS: Final = 9
 def cancel_orders(message: FixMessage, seq: int, now: str, sender: Sender) -> Outcome:
     """OrderMassCancelRequest(q)."""
     cl_ord_id, scope = message.get(11) or "", message.get(530)
-    choice = _choice(message, 530)
+    choice = _choice(message, 530, sender)
     if isinstance(choice, str):
         report_id = f"{sender.exec_id_prefix}{seq}"
         head = mass_cancel_head(report_id, cl_ord_id, scope or _ALL, sender.dialect)
@@ -592,7 +583,7 @@ def cancel_orders(message: FixMessage, seq: int, now: str, sender: Sender) -> Ou
 
 def query_orders(message: FixMessage, seq: int, now: str, sender: Sender) -> Outcome:
     """OrderMassStatusRequest(AF)."""
-    choice = _choice(message, 585)
+    choice = _choice(message, 585, sender)
     if isinstance(choice, str):
         return business_reject(message, seq, OTHER, choice)
     symbol, side = choice
@@ -609,10 +600,10 @@ def query_orders(message: FixMessage, seq: int, now: str, sender: Sender) -> Out
     return (wire.trimmed(command),)
 
 
-def _choice(message: FixMessage, tag: int) -> tuple[str, int] | str:
+def _choice(message: FixMessage, tag: int, sender: Sender) -> tuple[str, int] | str:
     """The symbol and side that a mass request selects ("" and 0: all), or why it is not supported.
     `tag` is the field with its scope."""
-    scope, symbol, side = message.get(tag), message.get(55) or "", message.get(54)
+    scope, symbol, side = message.get(tag), _optional_symbol(message, sender), message.get(54)
     if scope not in (_OF_SYMBOL, _ALL):
         return not_supported(tag, scope, "use 1 (orders of a symbol) or 7 (all orders)").text
     if scope == _OF_SYMBOL and not symbol:
@@ -622,24 +613,31 @@ def _choice(message: FixMessage, tag: int) -> tuple[str, int] | str:
     return symbol if scope == _OF_SYMBOL else "", 0 if side is None else _SIDES_OF_MANY[side]
 
 
+def _optional_symbol(message: FixMessage, sender: Sender) -> str:
+    """Empty if a request names no instrument."""
+    symbol = named_symbol(message, sender.isins)
+    return (message.get(55) or "") if symbol == NO_SYMBOL else symbol
+
+
 def query_instruments(message: FixMessage, seq: int, now: str, sender: Sender) -> Outcome:
     """SecurityListRequest(x)."""
     get = message.get
-    symbol = get(55) if get(559) == _LIST_OF_SYMBOL else None
+    symbol = _optional_symbol(message, sender) if get(559) == _LIST_OF_SYMBOL else ""
     if not (symbol or get(559) == _LIST_OF_ALL) or _subscription(message):
         response = f"{sender.exec_id_prefix}{seq}"
         body = f"320={get(320)}\x01322={response}\x01560={_INVALID_LIST_REQUEST}\x01"
         return Answer(SECURITY_LIST, body)
     kind = int(CommandKind.QUERY_INSTRUMENTS)
-    return (QueryInstruments(kind, sender.session, seq, get(320) or "", symbol or ""),)
+    return (QueryInstruments(kind, sender.session, seq, get(320) or "", symbol),)
 
 
 def query_instrument_status(message: FixMessage, seq: int, now: str, sender: Sender) -> Outcome:
     """SecurityStatusRequest(e)."""
     if text := _subscription(message):
         return business_reject(message, seq, OTHER, text)
-    get, kind = message.get, int(CommandKind.QUERY_INSTRUMENT_STATUS)
-    return (QueryInstrumentStatus(kind, sender.session, seq, get(324) or "", get(55) or ""),)
+    kind = int(CommandKind.QUERY_INSTRUMENT_STATUS)
+    symbol = _optional_symbol(message, sender)
+    return (QueryInstrumentStatus(kind, sender.session, seq, message.get(324) or "", symbol),)
 
 
 def query_market_status(message: FixMessage, seq: int, now: str, sender: Sender) -> Outcome:
@@ -661,7 +659,7 @@ def query_books(message: FixMessage, seq: int, now: str, sender: Sender) -> Outc
     """MarketDataRequest(V): one snapshot for each symbol."""
     get = message.get
     request_id = get(262) or ""
-    symbols = list(dict.fromkeys(value for tag, value in message.fields if tag == 55))
+    symbols = list(dict.fromkeys(named_symbol(each, sender.isins) for each in message.entries(55)))
     if len(longest := max(symbols, key=len, default="")) > MAX_NAME_LENGTH:
         return _too_long(message, seq, 55, longest, MAX_NAME_LENGTH)
     entry_types = [value for tag, value in message.fields if tag == 269]
@@ -705,7 +703,7 @@ def query_positions(message: FixMessage, seq: int, now: str, sender: Sender) -> 
         sender.session,
         seq,
         request_id=get(710) or "",
-        symbol=get(55) or "",
+        symbol=_optional_symbol(message, sender) if get(55) else "",
         account=_further_account(message, sender),
     )
     return (wire.trimmed(command),)
@@ -728,9 +726,12 @@ def _further_account(message: FixMessage, sender: Sender) -> str:
 
 def allocate(message: FixMessage, seq: int, now: str, sender: Sender) -> Outcome:
     """AllocationInstruction(J)."""
-    found = read_allocation(message, seq, sender.session)
-    if isinstance(symbol := symbol_of(message, sender.isins), Refusal):
+    symbol = symbol_of(message, sender.isins)
+    found: Command | Rejection
+    if isinstance(symbol, Refusal):
         found = Rejection.of(symbol)
+    else:
+        found = read_allocation(message, seq, sender.session, symbol)
     for tag, value in message.fields:
         if tag in _CHECKED_IN_ALLOCATIONS and value != _usual(tag, message, sender):
             found = Rejection.of(not_supported(tag, value, "leave it out"))

@@ -37,6 +37,9 @@ UNSUPPORTED_CHARACTERISTIC: Final = 11
 INCORRECT_QUANTITY: Final = 13
 OTHER_REASON: Final = 99
 
+SIDES: Final = {"1": 1, "2": 2, "5": 5, "6": 6}
+USE_A_SIDE: Final = "use 1 (buy), 2 (sell), 5 (sell short), 6 (sell short exempt)"
+
 _name: Final = FIX50SP2.field_name
 _REPLACE: Final = "G"
 _STOP: Final = int(OrderType.STOP)

@@ -7,7 +7,11 @@ from collections.abc import Callable
 from typing import Final
 
 from replicated_exchange.cluster.gaps import SHARD_NUMBERS
-from replicated_exchange.gateway.fix.application.instruments import NO_SYMBOL, Isins, symbol_of
+from replicated_exchange.gateway.fix.application.instruments import (
+    NO_SYMBOL,
+    Isins,
+    named_symbol,
+)
 from replicated_exchange.gateway.fix.application.requests import REQUESTS
 from replicated_exchange.oms.commands import HOME
 from replicated_exchange.protocols.fix import FixMessage
@@ -15,6 +19,8 @@ from replicated_exchange.protocols.fix import FixMessage
 _WITHOUT_SYMBOL: Final = frozenset(("K", "M", "g", "BB"))
 _OF_ONE_SYMBOL: Final = {"q": (530, "1"), "AF": (585, "1"), "x": (559, "0")}
 """The field and the value with which a request for many selects one instrument."""
+_ENTRIES_FROM: Final = {"E": 11, "V": 55}
+"""The first tag of each instrument in a request that has several."""
 _ORDER_ID_DIGITS: Final = 18
 
 INDIVISIBLE: Final = {
@@ -46,11 +52,8 @@ def partitions_of(
         return []
     if is_for_all(message):
         return list(range(count))
-    if msg_type in ("E", "V", "J"):
-        symbols = [value for tag, value in message.fields if tag == 55]
-    else:
-        named = symbol_of(message, isins)
-        symbols = [named if isinstance(named, str) else message.get(55) or NO_SYMBOL]
+    parts = message.entries(_ENTRIES_FROM[msg_type]) if msg_type in _ENTRIES_FROM else [message]
+    symbols = [named_symbol(each, isins) for each in parts]
     found = {partition_of(symbol) for symbol in symbols if symbol != NO_SYMBOL}
     if msg_type == "J" or not found:
         ids = (value for tag, value in message.fields if tag == 37)

@@ -15,9 +15,11 @@ from replicated_exchange.gateway.fix.application.dialects import DIALECTS
 from replicated_exchange.gateway.fix.application.echoes import echo_text
 from replicated_exchange.gateway.fix.application.open_requests import Notes
 from replicated_exchange.gateway.fix.application.requests import Answer, Sender, translate
+from replicated_exchange.gateway.fix.drop_copy import copied_message
 from replicated_exchange.oms import wire
 from replicated_exchange.oms.attribution import GROUP_OF
 from replicated_exchange.oms.commands import FullEnterOrder
+from replicated_exchange.oms.events import EventKind
 from replicated_exchange.protocols.fix import parse_message
 from replicated_exchange.protocols.fix_dictionary import FIX50SP2
 from replicated_exchange.protocols.fix_tables import parse_layout, tags_of
@@ -82,6 +84,23 @@ def test_a_reader_gets_only_the_custom_tags_and_codes_that_it_tolerates():
     assert echo("FIX.4.4") == "526=s|77=O|"
     assert echo("FIX.4.4", 9002) == "526=s|9002=b|528=M|77=O|453=1|448=X|452=122|"
     assert echo("FIX.4.2", "*") == "526=s|9001=a|9002=b|528=M|77=O|453=1|448=X|452=122|"
+
+
+@pytest.mark.parametrize(
+    ("custom_tags", "sent", "copied"),
+    [
+        ("*", "526=s|9001=a|9002=b|", "526=s|9001=a|9002=b|"),
+        ("*", "526=s|9001=a|9002=b|9002=c|", "526=s|"),
+        ((9001,), "526=s|9001=a|9002=b|9002=c|", "526=s|9001=a|"),
+        ("*", "9001=a|453=2|448=X|448=Y|", "9001=a|453=2|448=X|448=Y|"),
+    ],
+)
+def test_a_drop_copy_gets_no_group_of_custom_tags(custom_tags, sent, copied):
+    order = "CLIENT1", "a", 1, "ACC1", "AAPL", 1, 2, 0, 10, 990_000, 0, 10, 0, 0, 1
+    event = EventKind.ORDER_ACCEPTED, *order, f"F{sent}".replace("|", "\x01").encode()
+    dialect = DIALECTS["FIX.4.4"].tolerating(custom_tags)
+    _, body = copied_message(event, 9, "now", dialect, Notes())
+    assert body.replace("\x01", "|").endswith(f"|60=now|{copied}797=Y|")
 
 
 @pytest.mark.parametrize(
