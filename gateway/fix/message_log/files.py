@@ -39,7 +39,6 @@ HEADER: Final = b"FIX message log 1\n"
 ENTRY: Final = struct.Struct("<BQI")
 """native/src/fix/fix_twins.c writes it, too."""
 _BLOCK: Final = struct.Struct("<II")
-_FAST_LEVEL: Final = -1
 _ZSTD_MAGIC: Final = b"\x28\xb5\x2f\xfd"
 _FILE_NAME: Final = re.compile("([0-9]+)-([0-9]+)-([0-9]+)")
 _FRAME: Final = re.compile(
@@ -106,8 +105,10 @@ def entry(kind: Kind, time_ns: int, data: bytes) -> bytes:
 
 @cache
 def _compressor() -> zstd.ZstdCompressor:
-    """A new one for each block would cost fresh pages of memory."""
-    return zstd.ZstdCompressor(_FAST_LEVEL)
+    """A new one for each block would cost fresh pages of memory. FIX repeats itself within a few
+    messages, so a small table of matches finds as much as a large one, in less time."""
+    option = zstd.CompressionParameter
+    return zstd.ZstdCompressor(options={option.compression_level: 1, option.hash_log: 11})
 
 
 def block(entries: bytes) -> bytes:

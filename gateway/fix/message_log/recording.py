@@ -80,12 +80,10 @@ class Pending:
 
     def take(self, now_ns: int) -> bytes:
         """Remove all entries."""
-        entries = bytes(self.entries)
         if self.missed_bytes:
-            entries += _missing(self.missed_bytes, "they were too many at once", now_ns)
-        self.entries.clear()
+            self.entries += _missing(self.missed_bytes, "they were too many at once", now_ns)
         self.missed_bytes = 0
-        return entries
+        return self.entries.take_bytes()
 
 
 def _missing(count: int, reason: str, now_ns: int) -> bytes:
