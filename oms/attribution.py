@@ -135,11 +135,11 @@ def further_fields(memo: bytes) -> dict[str, str]:
     for tag, value in fields_in(memo):
         if tag and tag not in _ATTRIBUTED and tag not in _OF_NO_RECORD:
             counts[tag] += 1
-            found[f"{tag}#{counts[tag]}" if counts[tag] > 1 else str(tag)] = _as_text(value)
+            found[f"{tag}#{counts[tag]}" if counts[tag] > 1 else str(tag)] = as_text(value)
     return found
 
 
-def _as_text(value: str) -> str:
+def as_text(value: str) -> str:
     """FIX has no character set, and `value` has a character for each byte. Most engines that go
     beyond ASCII send UTF-8."""
     try:

@@ -23,6 +23,7 @@ from replicated_exchange.exchange.folders.other_folders import data_folders
 from replicated_exchange.exchange.terminal import streams
 from replicated_exchange.exchange.terminal.output import print_json, report, say, tell, wants_json
 from replicated_exchange.gateway.fix.message_log.files import LoggedMessage
+from replicated_exchange.oms.attribution import as_text
 from replicated_exchange.protocols.fix import NS_PER_SECOND, SOH
 from replicated_exchange.protocols.fix_dictionary import VERSIONS
 from replicated_exchange.protocols.fix_fields import FIELDS
@@ -132,7 +133,7 @@ def _line(entry: LoggedMessage, *, is_raw: bool) -> str:
     fields = list(_fields(entry.frame))
     seq, kind = _first(fields, _MSG_SEQ_NUM), _first(fields, _MSG_TYPE)
     if is_raw or not (seq.value and kind.value):
-        return f"{start} {entry.frame.decode('latin-1').replace(SOH, '|')}"
+        return f"{start} {'|'.join(_pieces(entry.frame))}"
     fields.remove(seq)
     fields.remove(kind)
     shown = (each for each in fields if kind.value == "A" or each.tag not in _ROUTINE)
@@ -153,8 +154,12 @@ def _first(fields: list[Field], tag: int) -> Field:
     return next((each for each in fields if each.tag == tag), Field(tag, "", "", ""))
 
 
+def _pieces(frame: bytes) -> list[str]:
+    return [as_text(each) for each in frame.decode("latin-1").split(SOH)]
+
+
 def _fields(frame: bytes) -> Iterator[Field]:
-    pieces = frame.decode("latin-1").removesuffix(SOH).split(SOH) if frame else []
+    pieces = _pieces(frame.removesuffix(SOH.encode())) if frame else []
     for piece in pieces:
         found = _FIELD.fullmatch(piece)
         if found is None:

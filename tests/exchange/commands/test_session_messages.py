@@ -94,6 +94,21 @@ async def test_refused_logons_stand_among_the_messages_as_plain_text(tmp_path: P
         assert (await shown(exchange, "--refused"))[2:] == [refusal, *of_stranger]
 
 
+async def test_a_text_is_shown_in_its_character_set(tmp_path: Path) -> None:
+    async with started(new_embedded_exchange(tmp_path), *PROCESSES) as exchange:
+        client = await enter_an_order(exchange)
+        sent = "Größe 5 €\u202e".encode(), "Größe".encode("latin-1")
+        for text in sent:
+            client.send("B", [(148, text.decode("latin-1"))])
+        for form, words in (("Headline(148)={}", ()), ("|148={}|", ("--raw",))):
+            lines = "\n".join(await shown(exchange, "--messages", "CLIENT1", *words)) + "\n"
+            assert form.format(r"Größe 5 €\u202e") in lines
+            assert form.format("Größe" if words else "Größe\n") in lines
+        entries = await exchange.verb("sessions", "--messages", "CLIENT1")
+        assert any(sent[0] in each["message"].encode("latin-1") for each in entries)
+        await client.stop()
+
+
 async def test_a_provoked_fault_is_shown_as_it_crossed_the_wire(tmp_path: Path) -> None:
     exchange = new_embedded_exchange(tmp_path, {"fix.test_exchange": "true"})
     async with started(exchange, *PROCESSES):
