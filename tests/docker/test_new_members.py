@@ -132,6 +132,14 @@ def test_an_engine_is_certified_from_the_container_cli(project: Project) -> None
     assert "PASSED: 2 selected checks" in done.stdout
 
 
+def test_the_container_cli_shows_messages_and_prints_a_configuration(project: Project) -> None:
+    project.order("CLIENT7")
+    project.order("STRANGER")
+    for words, said in (("--messages CLIENT7", "ExecutionReport(8)"), ("--refused", "STRANGER")):
+        until(lambda w=words, s=said: s in project.cli(f"sessions {w}"), f"{said} is shown")
+    assert "SenderCompID=CLIENT7" in project.cli("sessions quickfix CLIENT7")
+
+
 def test_an_edit_counts_and_locks_nobody_out_until_it_is_applied(project: Project) -> None:
     project.edit(*session("FIRST"))
     applied = project.cli("config apply")

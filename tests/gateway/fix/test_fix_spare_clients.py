@@ -2,6 +2,7 @@
 
 import asyncio
 import shutil
+from contextlib import closing
 
 import pytest
 from support.spare_lab import COPIES, GATEWAYS, NODES, spare_lab
@@ -9,6 +10,8 @@ from support.spare_lab import COPIES, GATEWAYS, NODES, spare_lab
 from replicated_exchange.exchange.config.file import load
 from replicated_exchange.exchange.config.process_table import DROP_COPY
 from replicated_exchange.exchange.connections.http_client import reload_gateway
+from replicated_exchange.gateway.fix.session_layer.store import SessionStore
+from replicated_exchange.protocols.fix import parse_message
 
 pytestmark = pytest.mark.embedded
 FIRST, SPARE = GATEWAYS
@@ -76,6 +79,39 @@ async def test_an_edit_counts_but_an_earlier_file_only_where_the_gateway_has_ser
         assert lab.serving() is None
         await lab.exchange.start_only(SPARE)
         assert await lab.exchange.whole_pair(FIRST) == (SPARE, FIRST)
+
+
+async def test_a_spare_follows_each_change_of_custom_tags(tmp_path):
+    """Its copies of the reports have the tags that the session tolerated at their time."""
+    session = '[[fix_sessions]]\ncomp_id = "TAGS"\naccount = "ACC1"\n'
+    async with spare_lab(tmp_path, {}, *GATEWAYS, more=f"{session}custom_tags = [9001]\n") as lab:
+        member, seller = await lab.member("TAGS"), await lab.member("CLIENT2")
+
+        async def allow(old, new):
+            edit(lab, f"custom_tags = {old}", f"custom_tags = {new}")
+            await reload_gateway(lab.folder(lab.serving()), only_removes=False)
+
+        async def fill():
+            count = len(member.messages)
+            seller.order("2", 1)
+            await lab.until(lambda: len(member.messages) > count)
+
+        await lab.answered(member, member.order("1", 10, "100", (9001, "a")))
+        await allow([9001], [9002])
+        await fill()
+        await lab.answered(member, member.order("1", 10, "99", (9002, "b")))
+        await allow([9002], [9001, 9002])
+        await fill()
+        await lab.check_stores("TAGS")
+        await lab.lose_machine()
+        await asyncio.gather(member.client.wait_logged_on(), seller.client.wait_logged_on())
+        await fill()
+        expected = [("a", None), (None, None), (None, "b"), ("a", None), ("a", None)]
+        with closing(SessionStore(lab.folder(SPARE) / "TAGS.store", is_read_only=True)) as store:
+            stored = [parse_message(each.frame) for each in store.read_sent(1, store.next_out - 1)]
+        for messages in (member.messages, stored):
+            reports = [each for each in messages if each.msg_type == "8"]
+            assert [(each.get(9001), each.get(9002)) for each in reports] == expected
 
 
 async def test_a_restored_pair_serves_with_a_file_that_is_later_than_the_backup(tmp_path):
