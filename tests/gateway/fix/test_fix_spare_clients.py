@@ -3,6 +3,7 @@
 import asyncio
 import shutil
 from contextlib import closing
+from itertools import batched
 
 import pytest
 from support.spare_lab import COPIES, GATEWAYS, NODES, spare_lab
@@ -112,6 +113,28 @@ async def test_a_spare_follows_each_change_of_custom_tags(tmp_path):
         for messages in (member.messages, stored):
             reports = [each for each in messages if each.msg_type == "8"]
             assert [(each.get(9001), each.get(9002)) for each in reports] == expected
+
+
+async def test_a_drop_copy_and_its_spare_leave_out_only_a_group_of_custom_tags(tmp_path):
+    every_tag = 'custom_tags = ["*"]\n'
+    more = f'[[fix_sessions]]\ncomp_id = "TAGS"\naccount = "ACC1"\n{every_tag}'
+    more += f'[[drop_copy_sessions]]\ncomp_id = "DESK"\nsessions = ["TAGS"]\n{every_tag}'
+    async with spare_lab(tmp_path, {}, FIRST, *COPIES, more=more) as lab:
+        member, desk = await lab.member("TAGS"), await lab.member("DESK", DROP_COPY)
+        names = [
+            member.order("1", 1, "100", (9001, "a"), (second, "b")) for second in (9001, 9002) * 3
+        ]
+        await lab.answered(desk, names[-1])
+        await lab.lose_machine(COPIES)
+        (await lab.member("CLIENT2")).order("2", 6)
+        await lab.until(lambda: len(desk.answers(names[-1])) == len(member.answers(names[-1])) == 2)
+
+        def custom(reader, name):
+            return [[tag for tag in each.tags if tag > 9000] for each in reader.answers(name)]
+
+        for grouped, single in batched(names, 2, strict=True):
+            assert (custom(member, grouped), custom(desk, grouped)) == ([[9001] * 2] * 2, [[]] * 2)
+            assert custom(member, single) == custom(desk, single) == [[9001, 9002]] * 2
 
 
 async def test_a_restored_pair_serves_with_a_file_that_is_later_than_the_backup(tmp_path):
