@@ -681,6 +681,9 @@ _RAFT_FIELDS: Final[dict[str, dict[str, type]]] = {
         "data": bytes,
     },
     "snapshot_damaged": {"index": int},
+    "items_request": {"kind": str, "first": int},
+    "items": {"kind": str, "first": int, "blocks": bytes, "whole_from": int},
+    "state_hash": {"index": int, "commands": int, "event_seq": int, "hash": str, "program": int},
     "observer_position": {"round": int, "durable_index": int, "applied_index": int},
     "node_position": {
         "round": int,

@@ -10,7 +10,7 @@ Time, network and disk come from a Runtime, so the simulation runs this same cod
 from __future__ import annotations
 
 import random
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from functools import partial
 from typing import Any, Protocol
 
@@ -35,6 +35,9 @@ from replicated_exchange.cluster.members.membership import Membership
 from replicated_exchange.cluster.monitoring.availability import Availability, Objective
 from replicated_exchange.cluster.monitoring.election_record import ElectionRecord
 from replicated_exchange.cluster.node_status import SiteFacts
+from replicated_exchange.cluster.repair.evidence import JOURNAL, STATE
+from replicated_exchange.cluster.repair.node_repair import NodeRepair
+from replicated_exchange.cluster.repair.pace import ON_SUSPICION, RepairPace
 from replicated_exchange.cluster.replication.hash_points import StateHashes
 from replicated_exchange.cluster.replication.member_view import MemberView
 from replicated_exchange.cluster.replication.replica import ClientRecord
@@ -45,6 +48,8 @@ from replicated_exchange.cluster.service import Service
 from replicated_exchange.cluster.settings import NodeSettings
 from replicated_exchange.cluster.snapshots.node_storage import NodeStorage, check_shard
 from replicated_exchange.cluster.snapshots.replay_check import Replay
+from replicated_exchange.cluster.storage.damage import noted_damage
+from replicated_exchange.cluster.storage.day_files import DayFiles
 from replicated_exchange.cluster.storage.epoch_entries import is_void
 from replicated_exchange.cluster.storage.marker import (
     counts_as_voter,
@@ -75,7 +80,7 @@ class NodeCore:
     """One member of the cluster. Raises JournalError if the folder is another node's.
 
     * `replay(index)` blocks and runs beside the loop.
-    * `on_snapshot_received(index)`: the node must close and restart on the leader's snapshot.
+    * `restart(why)`: the node must close, and start again on its folder.
     * `on_removed(why)`: the node is no longer a member, and must stop.
     * `wall_clock_ns` stamps batches. `steady_clock_ns` cannot be set and so reveals clock jumps.
     * `scheduled_commands` returns the commands that are due as time passes.
@@ -93,7 +98,7 @@ class NodeCore:
         runtime: Runtime,
         *,
         replay: Replay,
-        on_snapshot_received: Callable[[int], None],
+        restart: Callable[[str], None],
         on_fatal: Callable[[BaseException], None],
         on_removed: Callable[[str], None] = lambda why: None,
         wall_clock_ns: Callable[[], int] = system.time_ns,
@@ -107,6 +112,7 @@ class NodeCore:
         objective: Objective | None = None,
         records_elections: bool = False,
         make_site: Callable[[NodeCore], SitePart] | None = None,
+        repair_pace: RepairPace = ON_SUSPICION,
     ) -> None:
         self.settings, self._runtime = settings, runtime
         self.node_id = settings.node_id
@@ -130,7 +136,7 @@ class NodeCore:
         marker = read_marker(self._disk, self._wal_dir, settings.node_id)
         may_vote = counts_as_voter(marker)
         if may_vote:
-            self._set_voter(True)
+            self.set_voter(True)
         elif marker is not None and votes:
             logger.warning(
                 "%s %s: this node votes once every other member has answered and it has all "
@@ -154,8 +160,10 @@ class NodeCore:
         self.upgrades = Upgrades(self.replica, self.membership, lambda: self.members.current)
         self.rng = rng or system.chance()
         is_copy = marker is not None and not may_vote
+        noted = noted_damage(self._disk, storage.folders.top)
+        had_log = marker is None and not noted.keys().isdisjoint((JOURNAL, STATE))
         self.founding = Founding(
-            settings, self.members, self.replica, self.membership, is_copy=is_copy
+            settings, self.members, self.replica, self.membership, is_copy=is_copy, had_log=had_log
         )
         self.availability: Availability = Availability(self, runtime, objective)
         self.raft: Consensus = Consensus(
@@ -170,15 +178,15 @@ class NodeCore:
             on_change=self._role_changed,
             on_fatal=on_fatal,
             on_connected=self._peer_connected,
-            on_tally=self.availability.received,
-            on_record=self._record_received,
+            on_other=self._received,
             may_vote=may_vote,
             founding=self.founding,
-            set_voter=self._set_voter,
+            set_voter=self.set_voter,
             derived=applier.derived,
             replay=replay,
             day_files=lambda: applier.day_files(self.raft.applied_index),
-            on_snapshot_received=on_snapshot_received,
+            on_snapshot_received=lambda index: restart(f"snapshot {index} has arrived"),
+            on_diverged=lambda finding: self.repair.differs_from_journal(finding),  # noqa: PLW0108
             wall_clock_ns=wall_clock_ns,
             steady_clock_ns=steady_clock_ns,
             rng=self.rng,
@@ -206,6 +214,7 @@ class NodeCore:
         self.transfer = leadership.transfer
         self.timings = {**leadership.timings, "fsync": storage.journal.flush_timings}
         self.changes = MemberChanges(self, runtime)
+        self.repair: NodeRepair = NodeRepair(self, storage, runtime, repair_pace, restart)
         self._on_removed = on_removed
         self.members.listen(self._members_changed)
         self.site: SitePart | None = None
@@ -220,11 +229,13 @@ class NodeCore:
             if self._has_started:
                 self._runtime.call_soon(self.site.start)
 
-    async def start(self, clients: Clients) -> None:
-        """Replay the journal, then connect to the peers."""
+    async def start(self, clients: Clients, day_files: Iterable[DayFiles] = ()) -> None:
+        """Replay the journal, then connect to the peers. `day_files` are those of the sinks and of
+        the archive's keeper."""
         self.clients = self.leadership.clients = clients
         await self.raft.start()
         self.hashes.start()
+        self.repair.start([self.events.day_files, *day_files])
         self._has_started = True
         if self.site is not None:
             self.site.start()
@@ -235,13 +246,15 @@ class NodeCore:
         self.changes.close()
         if self.site is not None:
             self.site.close()
+        self.repair.stop()
         await self.raft.close()
+        self.repair.keep_wrong_state()
         if self.election_record is not None:
             self.election_record.close()
 
     # --- the folder ---
 
-    def _set_voter(self, may_vote: bool) -> None:
+    def set_voter(self, may_vote: bool) -> None:
         """Write or remove the voter's marker. Until the log names the members, the marker fixes
         them, so that a changed configuration cannot split the cluster."""
         if may_vote:
@@ -260,7 +273,7 @@ class NodeCore:
         check_shard(self.replica, self.settings.shard, self._wal_dir.parent)
         logger.info("exchange %s, nodes %s", known.cluster_id, listed(known.members))
         if self.raft.elections.may_vote:
-            self._set_voter(True)
+            self.set_voter(True)
 
     # --- state ---
 
@@ -379,11 +392,17 @@ class NodeCore:
 
     def _peer_connected(self, peer_id: int) -> None:
         self.availability.send(peer_id)
+        self.repair.peer_connected()
         if self.election_record is not None:
             self.election_record.connected(peer_id)
 
-    def _record_received(self, message: Message) -> None:
-        if self.election_record is not None:
+    def _received(self, peer_id: int, message: Message) -> None:
+        """Process a message that is not about the log."""
+        if message["type"] == "availability":
+            self.availability.received(message["tally"])
+        elif message["type"] not in ("elections", "ended_term"):
+            self.repair.handle(peer_id, message)
+        elif self.election_record is not None:
             self.election_record.received(message)
 
     # --- roles ---

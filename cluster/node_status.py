@@ -54,6 +54,15 @@ class ReplayCheckFacts(TypedDict, total=False):
     replay_checks_failed: int
 
 
+class RepairFacts(TypedDict, total=False):
+    """A node of an earlier release has none of these."""
+
+    damage: dict[str, str]
+    """For each part of the node: a sentence while it is not whole, else ""."""
+    scrub_passes: int
+    states_confirmed: int
+
+
 class RulesFacts(TypedDict, total=False):
     """The rules version under which the cluster runs, and those that the node's program knows."""
 
@@ -184,6 +193,7 @@ class StartFacts(TypedDict):
 class ConditionFacts(
     SnapshotKeeperFacts,
     ReplayCheckFacts,
+    RepairFacts,
     RulesFacts,
     AvailabilityFacts,
     MemberFacts,

@@ -191,7 +191,10 @@ KINDS: Final = (
     ),
     Kind(
         "a node's unfinished and damaged files",
-        ("node-*/incoming/*", "node-*/*/*.tmp", "node-*/snapshots/*.damaged"),
+        (
+            *("node-*/incoming/*", "node-*/*/*.tmp", "node-*/snapshots/*.damaged"),
+            *("node-*/damaged/**", "node-*/damage-*", "node-*/new-damage-*"),
+        ),
         Format.UNCHECKED,
         *(Backup.LEFT_OUT, Restore.ABSENT, Rescue.NOT_COPIED, Reset.SET_ASIDE),
     ),

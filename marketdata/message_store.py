@@ -30,7 +30,9 @@ from replicated_exchange.cluster.storage.day_files import (
 from replicated_exchange.cluster.storage.disk import Disk, RealDisk
 from replicated_exchange.protocols.moldudp64 import frame, session_field, unframe
 
-MESSAGE_FILES: Final = FileKind(b"EXCHMSG\n", "itch-", ".messages")
+MESSAGE_FILES: Final = FileKind(
+    b"EXCHMSG\n", "itch-", ".messages", lambda payload, count: frame(unframe(payload)[count:])
+)
 _REAL_DISK: Final = RealDisk()
 _MESSAGES_PER_CHUNK: Final = 256
 """Reading one message splits at most this many, however large its batch was."""
@@ -44,8 +46,8 @@ log = system.logger(__name__)
 class MessageStore:
     """Messages 1, 2, 3, ... of one session, in a folder.
 
-    Opening keeps the messages before `resume_at` as far as the files have them without a gap, and
-    drops the rest; 1 starts empty. Resuming another session's messages raises ForeignDayFile.
+    Opening keeps the messages before `resume_at`, and drops the rest; 1 starts empty. Resuming
+    another session's messages raises ForeignDayFile.
     `memory_bytes` of recent messages stay in memory. When the files exceed `max_bytes`, the oldest
     file of `segment_bytes` is deleted.
 

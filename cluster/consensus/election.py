@@ -401,7 +401,7 @@ class Elections:
                 is_current = self.may_vote and message["term"] == core.term
                 if is_current and self._votes.counts(core.term, peer_id):  # A13
                     core.deliver(peer_id, message)
-            case "position_request":
+            case "position_request" if not self._hides_empty_log():
                 self._network.send(peer_id, self._position("position", core.term))
             case "position" if not self.may_vote:
                 # The first answer counts: later entries cannot rest on a forgotten promise.
@@ -446,6 +446,10 @@ class Elections:
         for peer_id in self._timer.others:
             if not self.may_vote and peer_id not in self._positions:
                 self._network.send(peer_id, {"type": "position_request"})
+
+    def _hides_empty_log(self) -> bool:
+        is_free = self.may_vote or self._has_heard_leader
+        return not is_free and self._founding is not None and self._founding.alone_knows_of_log
 
     def _covers_all(self, last: Position) -> bool:
         """Whether all members have answered, and a log that ends at `last` has their entries."""

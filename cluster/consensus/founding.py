@@ -12,6 +12,8 @@ cannot tell a new exchange from the loss of their disks, so they look at what th
   an observer, which ends with 7; (3) the next order gets the numbers of entry 8. A rescue, a
   restore and a promotion continue a log, and make the numbers jump.
 * F3: copied folders continue their log only if no observer has more of it.
+* R2: a node that has set its damaged log aside lets no exchange be founded. Story: (1) the journals
+  of all voters are damaged; (2) each starts without its journal; (3) they give order 1 again.
 """
 
 from __future__ import annotations
@@ -33,6 +35,9 @@ NOT_CREATED: Final = "a new exchange is not created"
 _NEW_EXCHANGE: Final = (
     "For a new exchange instead, stop all processes, and run `exchange reset` on every machine"
 )
+_NO_LOG_LEFT: Final = (
+    "the log of every voter is damaged or lost. Restore a backup with `exchange restore`"
+)
 
 Answers = Mapping[int, tuple[int, Position]]
 """The term and the end of the log of each other voter that has answered."""
@@ -41,7 +46,8 @@ logger = system.logger(__name__)
 
 
 class Founding:
-    """The rules F1 to F3 for one node. `is_copy`: its folder is a copy of a voter's."""
+    """The rules F1 to F3 for one node. `is_copy`: its folder is a copy of a voter's.
+    `had_log`: it has set a damaged log aside, and has not had a vote since."""
 
     def __init__(
         self,
@@ -51,6 +57,7 @@ class Founding:
         introductions: Introductions,
         *,
         is_copy: bool,
+        had_log: bool = False,
     ) -> None:
         self.ask_witness: Callable[[], str | None] = lambda: ""
         """Returns what the witness knows of a log, as the end of a sentence; "" if it knows none
@@ -59,11 +66,19 @@ class Founding:
         """Why this node has neither a vote nor a leader, for operators."""
         self._settings, self._members, self._replica = settings, members, replica
         self._introductions, self._is_copy = introductions, is_copy
+        self._had_log = had_log
         self._waived_epoch: int | None = None
         self._silent: list[str] = []
         self._since_s: float | None = None
         self._log_seen_s: float | None = None
         self._warning = LastingWarning(logger)
+
+    @property
+    def alone_knows_of_log(self) -> bool:
+        """R2: whether this node has lost its log, and has met no node that has an entry. Then it
+        withholds its position, without which no other empty node votes."""
+        met = self._introductions.met.values()
+        return self._had_log and not any(term for _, term, _ in (each.last for each in met))
 
     def obstacle(self, last: Position, answers: Answers) -> str:
         """Return why a log that ends at `last` must not lead by the votes of nodes such as this
@@ -84,6 +99,8 @@ class Founding:
                 f"{found}, so voters with empty folders must not start trading. "
                 f"{self._remedy(ends)}"
             )
+        elif self.alone_knows_of_log:
+            return _NO_LOG_LEFT
         elif current.epoch:
             return ""  # the voters have just changed, and have promised nothing yet
         elif self._settings.local_log:
@@ -167,7 +184,9 @@ class Founding:
         if now_s - self._since_s < _REPORT_AFTER_S:
             return
         others = set(self._members.current.voter_ids) - {self._settings.node_id}
-        if missing := others - answers.keys():
+        if self.alone_knows_of_log and others <= self._introductions.met.keys():
+            text = _NO_LOG_LEFT
+        elif missing := others - answers.keys():
             self._silent = []
             cause = "a copied folder or a new quarantine" if self._is_copy else "an empty folder"
             text = (

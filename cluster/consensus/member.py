@@ -77,6 +77,9 @@ _IDLE_AFTER_S: Final = 1.0
 _IDLE_HEARTBEAT: Final = 0.33
 """An idle leader's interval, as a share of the followers' timeout: they still hear three."""
 _IDLE_PERIOD_S_MAX: Final = 0.05
+_OF_OTHER_PARTS: Final = frozenset(
+    {"availability", "elections", "ended_term", "items_request", "items", "state_hash"}
+)
 
 logger = system.logger(__name__)
 
@@ -89,8 +92,8 @@ class Consensus:
     * `may_take_long()`: whether applying the committed batch may outlast the followers' timeout.
     * `on_change()`: role, term, leader, standby or the verdict on this node's clock has changed.
     * `on_fatal(error)`: the process must stop: a broken disk, a violated safety rule, or a bug.
-    * `on_connected(peer_id)`, `on_tally(packed)`: for availability.py.
-    * `on_connected(peer_id)`, `on_record(message)`: for election_record.py.
+    * `on_connected(peer_id)`, `on_other(peer_id, message)`: for the parts of a node that talk to
+      their peers beside the consensus.
     """
 
     __slots__ = native.slots_of("Consensus")
@@ -109,8 +112,7 @@ class Consensus:
         on_change: Callable[[], None],
         on_fatal: Callable[[BaseException], None],
         on_connected: Callable[[int], None],
-        on_tally: Callable[[bytes], None],
-        on_record: Callable[[Message], None],
+        on_other: Callable[[int, Message], None],
         may_vote: bool,
         founding: Founding,
         set_voter: Callable[[bool], None],
@@ -118,6 +120,7 @@ class Consensus:
         replay: Replay,
         day_files: DayFiles,
         on_snapshot_received: Callable[[int], None],
+        on_diverged: Callable[[str], None],
         wall_clock_ns: Callable[[], int],
         steady_clock_ns: Callable[[], int],
         rng: random.Random,
@@ -152,8 +155,7 @@ class Consensus:
         self._on_change = on_change
         self._on_fatal = on_fatal
         self._on_connected = on_connected
-        self._on_tally = on_tally
-        self._on_record = on_record
+        self._on_other = on_other
         self._acknowledgements_wait = settings.durability is Durability.MAJORITY_DISK
         self._delivery: guard.Delivery | None = None
         """The append_entries that pysyncobj is answering at this moment."""
@@ -228,6 +230,7 @@ class Consensus:
             wall_clock_ns=wall_clock_ns,
             day_files=day_files,
             on_received=on_snapshot_received,
+            on_diverged=on_diverged,
             on_fatal=on_fatal,
         )
         self._gate = DiskGate(
@@ -379,8 +382,7 @@ class Consensus:
 
     async def close(self) -> None:
         """Leave the cluster. If this node leads, the others elect a new leader."""
-        self._stopped = True
-        self.fast_path.close()
+        self.halt()
         if self.observer is not None:
             self.observer.stop()
         self.snapshots.stop()
@@ -388,6 +390,11 @@ class Consensus:
         self.snapshots.receiver.close()
         self._gate.close(flush=not self._failed)
         self._core.destroy()
+
+    def halt(self) -> None:
+        """Take no further part. The connections stay open until `close`."""
+        self._stopped = True
+        self.fast_path.close()
 
     def fail(self, error: BaseException) -> None:
         if not self._failed:
@@ -557,10 +564,8 @@ class Consensus:
             if not is_of_this_epoch and not self.epochs.admits(peer_id, message):
                 return
             core = self._core  # only now, because `admits` may have started another epoch
-            if kind == "availability":
-                self._on_tally(message["tally"])
-            elif kind in ("elections", "ended_term"):
-                self._on_record(message)
+            if kind in _OF_OTHER_PARTS:
+                self._on_other(peer_id, message)
             elif self.observer is not None or peer_id not in self.network.ids:
                 self._handle_without_vote(peer_id, message)
             elif kind == "next_node_idx":  # pysyncobj's name for an acknowledgement

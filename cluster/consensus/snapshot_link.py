@@ -38,6 +38,7 @@ class SnapshotLink:
         wall_clock_ns: Callable[[], int],
         day_files: DayFiles,
         on_received: Callable[[int], None],
+        on_diverged: Callable[[str], None],
         on_fatal: Callable[[BaseException], None],
     ) -> None:
         self._journal = storage.journal
@@ -57,7 +58,7 @@ class SnapshotLink:
             interval_s=settings.replay_check_interval_s,
             position=lambda: self._core.applied_index,
             turns=turns,
-            on_fatal=on_fatal,
+            on_diverged=on_diverged,
         )
         self.keeper: SnapshotKeeper = SnapshotKeeper(
             storage,

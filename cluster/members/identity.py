@@ -71,9 +71,11 @@ class Introduction(NamedTuple):
     """The epoch to which the end of its log belongs."""
     records_elections: bool = False
     """Whether its program knows the messages of cluster/monitoring/election_record.py."""
+    repairs: bool = False
+    """Whether its program knows the messages of cluster/repair."""
 
 
-_TYPES: Final = (str, tuple, int, str, tuple, tuple, tuple, int, int, int, int, bool)
+_TYPES: Final = (str, tuple, int, str, tuple, tuple, tuple, int, int, int, int, bool, bool)
 _RELEASED_FIELDS: Final = 7
 _LENGTHS: Final = {"committed": 3, "last": 3, "remembered": 2}
 
@@ -160,6 +162,7 @@ class Introductions:
             serial=0 if self.nodes is None else self.nodes().serial,
             epoch=self.epoch(),
             records_elections=True,
+            repairs=True,
         )
 
     def is_new_node(self, peer_id: int, theirs: Introduction) -> bool:

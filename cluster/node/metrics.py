@@ -76,7 +76,13 @@ _COUNTERS: Final = {
     "forks": ("forks_total", "Children forked for snapshots and state hashes"),
     "replay_checks_passed": ("replay_checks_total", "Replay checks that passed"),
     "replay_checks_failed": ("replay_check_failures_total", "Replay checks without a result"),
+    "scrub_passes": ("scrub_passes_total", "Passes in which the node has read all its files"),
+    "states_confirmed": (
+        "states_confirmed_total",
+        "Comparisons in which a majority had this node's state",
+    ),
 }
+_DAMAGED: Final = "exchange_copy_damaged"
 _OF_ARCHIVE: Final = {
     "event_seq": ("archived_event_seq", "Last event that the archive has reported since the start"),
     "backlog_bytes": (
@@ -137,6 +143,11 @@ def metrics_page(status: NodeStatus, histograms: Mapping[str, Histogram]) -> byt
         lines.append(f"# HELP {_PREFIX}{name} {text}\n# TYPE {_PREFIX}{name} {kind}\n")
         # The unary plus prints a bool as a number.
         lines += [f"{_PREFIX}{name}{suffix} {+value}\n" for suffix, value in samples.items()]
+    # The other processes report their own parts under the same name.
+    lines.append(f"# HELP {_DAMAGED} 1 while this copy of a part is known to be damaged\n")
+    lines.append(f"# TYPE {_DAMAGED} gauge\n")
+    for part, sentence in status.get("damage", {}).items():
+        lines.append(f'{_DAMAGED}{{part="{part}"}} {+bool(sentence)}\n')
     return "".join(lines).encode()
 
 

@@ -49,6 +49,9 @@ from replicated_exchange.cluster.node_status import (
     StartFacts,
 )
 from replicated_exchange.cluster.recovery.failed_entry import OF_THE_MACHINE, cause_of, failed_entry
+from replicated_exchange.cluster.repair.evidence import open_repaired
+from replicated_exchange.cluster.repair.node_repair import StatesDiffer
+from replicated_exchange.cluster.repair.pace import ON_SUSPICION, RepairPace
 from replicated_exchange.cluster.replication.confirmed_losses import losses_of, unheld_loss
 from replicated_exchange.cluster.replication.member_view import configured_membership
 from replicated_exchange.cluster.replication.traces import TRACES_QUERY, NodeTrace
@@ -137,9 +140,11 @@ class Node:
             self.settings.data_dir,
             {name: sink.day_files()[0] for name, sink in self._sinks.items()},
         )
-        storage = NodeStorage(
+        disk = RealDisk()
+        open_storage = partial(
+            NodeStorage,
             self._service,
-            RealDisk(),
+            disk,
             folders,
             segment_bytes=self.settings.segment_bytes,
             day_files_bytes=self.settings.day_files_bytes,
@@ -149,6 +154,7 @@ class Node:
             configured=self.settings.identity,
             shard=self.settings.shard,
         )
+        storage = open_repaired(open_storage, disk, folders, self.node_id, self.settings.identity)
         self._start_facts["load_s"] = round(system.monotonic() - begun_s, 3)
         self.events = storage.events
         for name, sink in self._sinks.items():
@@ -164,7 +170,7 @@ class Node:
             storage,
             runtime,
             replay=self._replay.run,
-            on_snapshot_received=self._snapshot_received,
+            restart=self._restart,
             on_fatal=self._fatal,
             on_removed=self._removed,
             scheduled_commands=self._scheduled_commands,
@@ -177,6 +183,7 @@ class Node:
             objective=self._objective,
             records_elections=True,
             make_site=partial(_site_member, storage, runtime),
+            repair_pace=RepairPace() if system.owns_process() else ON_SUSPICION,
         )
         self.core.members.listen(lambda before, now: self._keep_members())
         self._space = DiskSpace(self.core, storage, runtime)
@@ -194,8 +201,10 @@ class Node:
             await sink.start()
         await self._http.start()
         begun_s, loaded_commands = system.monotonic(), storage.replica.applied_commands
+        day_files = [] if self._feed is None else [self._feed.message_files]
+        day_files += [] if self._keeper is None else [self._keeper.commands.files]
         try:
-            await self.core.start(self._port)
+            await self.core.start(self._port, day_files)
         except Exception as error:
             if failure := self._entry_failure(error):
                 raise failure from error
@@ -229,8 +238,8 @@ class Node:
         return self.core.role
 
     async def run(self) -> None:
-        """Serve until stop() is called, or until the node must be recreated on a snapshot that it
-        received. Raises EntryFailed or NodeFailed on a fatal error."""
+        """Serve until stop() is called, or until the node must be recreated on its folder.
+        Raises EntryFailed or NodeFailed on a fatal error."""
         await asyncio.shield(self._stopped)
 
     def stop(self) -> None:
@@ -254,8 +263,8 @@ class Node:
         self._http.close()
         self.events.close()
 
-    def _snapshot_received(self, index: int) -> None:
-        logger.info("the snapshot after entry %d has arrived: restarting on it", index)
+    def _restart(self, why: str) -> None:
+        logger.info("node %d starts again: %s", self.node_id, why)
         self.stop()
 
     def _keep_members(self) -> None:
@@ -281,7 +290,7 @@ class Node:
         return EntryFailed(failed.with_advice())
 
     def _fatal(self, error: BaseException) -> None:
-        if isinstance(error, Superseded):
+        if isinstance(error, Superseded | StatesDiffer):
             if not self._stopped.done():
                 self._stopped.set_exception(error)
             return
@@ -441,6 +450,7 @@ class Node:
             "fsyncs": journal.fsync_count,
             **core.snapshots.status(),
             **raft.snapshots.check.status(),
+            **core.repair.status(),
             "hashes_running": core.hashes.running,
             "forks": self._forks.count,
             "longest_fork_ms": round(1000 * self._forks.longest_pause_s, 1),

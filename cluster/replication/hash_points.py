@@ -1,4 +1,4 @@
-"""State hashes at marks: the comparison of replicas behind `exchange cluster hash`.
+"""State hashes at marks: what cluster/repair/comparison.py and `exchange cluster hash` compare.
 
 A mark is a command that changes nothing. Each node forks where it applies one, and the child
 computes the hash while the node continues. The hashes are not part of the replicated state.
@@ -24,6 +24,8 @@ from replicated_exchange.cluster.runtime import Runtime, Timer
 from replicated_exchange.cluster.server.limited_log import LimitedLog
 from replicated_exchange.cluster.service import Service
 
+COMPARED_MARK: Final = "compare"
+"""The id of the marks at which the nodes compare their hashes among themselves."""
 MARKS_MAX: Final = 1_024
 """Marks that a node remembers, and that may wait on the leader."""
 CHILDREN_MAX: Final = 2
@@ -49,6 +51,9 @@ class _Outcome:
 
     mark: StateMark
     problem: str = ""
+    compared_at: int = 0
+    """If the nodes compare this hash: the commands up to its mark, which tell it from the other
+    marks of the entry."""
 
 
 class StateHashes:
@@ -68,6 +73,8 @@ class StateHashes:
         """The newest mark that has a hash."""
         self.running = 0
         self.last_took_s = 0.0
+        self.on_compared: Callable[[StateMark, int], None] = lambda mark, commands: None
+        """Gets the hash of each COMPARED_MARK."""
         replica.on_mark = self._reached
 
     def start(self) -> None:
@@ -92,6 +99,8 @@ class StateHashes:
                 done = partial(self._hashed, outcome, self._runtime.time())
                 hash_beside_loop(self._runtime, self._replica.service, done)
         self._last, self._commands_at_last = outcome, commands
+        if mark_id == COMPARED_MARK:
+            outcome.compared_at = commands
         self._outcomes.pop(mark_id, None)
         self._outcomes[mark_id] = outcome
         if len(self._outcomes) > MARKS_MAX:
@@ -116,6 +125,8 @@ class StateHashes:
             return
         mark.state_hash = state_hash
         self.latest = max(mark, self.latest or mark, key=attrgetter("log_index", "event_seq"))
+        if outcome.compared_at:
+            self.on_compared(mark, outcome.compared_at)
 
 
 class MarkGate:

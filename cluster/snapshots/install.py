@@ -24,7 +24,6 @@ from replicated_exchange.cluster.snapshots.store import (
 )
 from replicated_exchange.cluster.storage.day_files import is_day_file
 from replicated_exchange.cluster.storage.disk import Disk
-from replicated_exchange.cluster.storage.segment import JournalError
 
 SNAPSHOTS: Final = "snapshots"
 """Name of the folder of snapshots among the folders that files may belong to."""
@@ -85,16 +84,6 @@ def encode_marker(index: int, files: list[OfferedFile]) -> bytes:
     return checked(pack((index, files)))
 
 
-def _decode_marker(data: bytes, path: Path) -> tuple[int, list[OfferedFile]]:
-    if len(data) < 4 or checked(data[4:]) != data:
-        raise JournalError(
-            f"{path}: damaged; run `exchange recovery set-aside {path.parent}` and start the "
-            "node again: it fetches the snapshot again"
-        )
-    index, files = unpack(data[4:])
-    return index, [OfferedFile(*file) for file in files]
-
-
 def write_synced(disk: Disk, path: Path, data: bytes) -> None:
     """Write a small file atomically and durably."""
     temporary = path.with_name(f"{path.name}{PART}")
@@ -125,7 +114,14 @@ def install_received(
     disk.make_directory(directory)
     if MARKER not in disk.list_directory(directory):
         return None
-    index, files = _decode_marker(disk.read(directory / MARKER), directory / MARKER)
+    marker = disk.read(directory / MARKER)
+    if checked(marker[4:]) != marker:
+        # The snapshot is fetched again. Day files that are replaced already have the same items.
+        disk.remove(directory / MARKER)
+        disk.sync_directory(directory)
+        return None
+    index, listed = unpack(marker[4:])
+    files = [OfferedFile(*file) for file in listed]
     good = (known for known in reversed(snapshots.indexes()) if snapshots.is_good(known))
     if index > next(good, 0):
         path = directory / files[-1].arrives_as

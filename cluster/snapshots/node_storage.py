@@ -32,8 +32,7 @@ from replicated_exchange.cluster.storage.epoch_entries import is_void
 from replicated_exchange.cluster.storage.event_store import EventStore
 from replicated_exchange.cluster.storage.journal import Journal
 from replicated_exchange.cluster.storage.marker import read_marker
-from replicated_exchange.cluster.storage.replay import rebuild_advice
-from replicated_exchange.cluster.storage.segment import TEMPORARY_SUFFIX, JournalError
+from replicated_exchange.cluster.storage.segment import TEMPORARY_SUFFIX, DamagedLog, JournalError
 
 EVENTS = "events"
 
@@ -45,6 +44,7 @@ class NodeFolders:
     wherever sinks keep day files, by the sink's name."""
 
     def __init__(self, data_dir: Path, sinks: dict[str, Path]) -> None:
+        self.top = data_dir
         self.wal = data_dir / "wal"
         self.snapshots = data_dir / "snapshots"
         self.incoming = data_dir / "incoming"
@@ -129,6 +129,8 @@ class NodeStorage:
                 marker = read_marker(disk, folders.wal, node_id)  # before anything changes
                 if marker is not None:
                     self._check_identity(marker.identity, configured)
+                    if not self.journal.segments:
+                        raise DamagedLog(f"{folders.wal}: the files of the journal are missing")
             disk.make_directory(folders.snapshots)
             if older is not None:
                 disk.make_directory(older)
@@ -192,6 +194,9 @@ class NodeStorage:
     def _set_failed_aside(self) -> None:
         """Call this once the start is certain, because a refused start changes no file."""
         for index, failure in reversed(self._failed.items()):
+            if isinstance(failure, DamagedSnapshot):
+                self.snapshots.put_aside(index, failure)
+                continue
             self.snapshots.keep_for_analysis(self.snapshots.path(index), index)
             self.unloadable = (
                 f"{failure}. It now has the suffix {DAMAGED_SUFFIX}, and the node has started on "
@@ -224,12 +229,11 @@ class NodeStorage:
     def _join_journal(self) -> None:
         """A9 - A11: the journal must continue the snapshot."""
         journal, base = self.journal, self.base
-        advice = rebuild_advice(self.folders.wal.parent)
         if base is None:
             if journal.first_index > 1:
-                raise JournalError(
+                raise DamagedLog(
                     f"{self.folders.wal}: begins with entry {journal.first_index}, and "
-                    f"{self.folders.snapshots} holds no snapshot. {advice}"
+                    f"{self.folders.snapshots} holds no snapshot"
                 )
             return
         known = journal.recovered_commit_index
@@ -238,7 +242,7 @@ class NodeStorage:
                 journal, index=base.log_index, term=base.term, commit_index=known
             )
         except ValueError as violation:
-            raise JournalError(f"{self.folders.wal}: {violation}. {advice}") from violation
+            raise DamagedLog(f"{self.folders.wal}: {violation}") from violation
         if not fits or is_void(journal, base.log_index):
             logger.info("the journal restarts at entry %d", base.log_index)
             journal.rebase(base.entry, base.log_index, base.term)

@@ -36,10 +36,6 @@ Replay = Callable[[int, float], Replayed]
 logger = system.logger(__name__)
 
 
-class ReplicaDiverged(Exception):
-    """A replay of the journal led to another state than the node has: it must stop."""
-
-
 @dataclass
 class ReplayCheck:
     """The checks of one node."""
@@ -53,7 +49,8 @@ class ReplayCheck:
     position: Callable[[], int]
     """The last entry that is applied."""
     turns: Turns
-    on_fatal: Callable[[BaseException], None]
+    on_diverged: Callable[[str], None]
+    """Gets the finding, and must restart the node."""
 
     def __post_init__(self) -> None:
         self.passed = self.failed = 0
@@ -149,20 +146,15 @@ class ReplayCheck:
             logger.error("%s; trading continues", self.problem)
 
     def _diverged(self, ours: StateMark, replayed: Replayed) -> None:
-        """Stop the node. Snapshots after the replay's start may have the fault, so they are set
-        aside: a node that is restarted automatically then has the state of its journal."""
-        diverged = ReplicaDiverged(
-            f"at entry {ours.log_index} (event {ours.event_seq}) this node's state was "
-            f"{ours.state_hash}, but a replay of its journal gives {replayed.state_hash}. This "
-            "node's state cannot be trusted: keep its folder for analysis and follow the runbook "
-            "'State hashes differ' in docs/operate/runbooks.md"
-        )
+        """Snapshots after the replay's start may have the fault, so they are set aside. The node
+        then starts again, with the state of its journal."""
         snapshots, base_index = self.storage.snapshots, replayed.base_index
-        try:
-            indexes = snapshots.indexes()
-            if base_index in indexes or self.storage.journal.first_index == 1:
-                for index in (index for index in indexes if index > base_index):
-                    why = "it comes from a state that differs from the journal"
-                    snapshots.put_aside(index, DamagedSnapshot(snapshots.path(index), why))
-        finally:
-            self.on_fatal(diverged)
+        indexes = snapshots.indexes()
+        if base_index in indexes or self.storage.journal.first_index == 1:
+            for index in (index for index in indexes if index > base_index):
+                why = "it comes from a state that differs from the journal"
+                snapshots.put_aside(index, DamagedSnapshot(snapshots.path(index), why))
+        self.on_diverged(
+            f"at entry {ours.log_index} (event {ours.event_seq}) this node's state was "
+            f"{ours.state_hash}, but a replay of its journal gave {replayed.state_hash}"
+        )

@@ -16,7 +16,8 @@ from __future__ import annotations
 import contextlib
 import hashlib
 import struct
-from collections.abc import Container, Iterable, Iterator
+from collections import deque
+from collections.abc import Callable, Container, Iterable, Iterator
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
@@ -41,6 +42,7 @@ _START = struct.Struct("<8sIII")
 _END: Final = struct.Struct("<I").pack(0)
 _HASH_BYTES: Final = hashlib.sha256().digest_size
 _WRITE_BYTES: Final = 1 << 20
+_CHECK_BYTES: Final = 256 << 10
 _HEADER_BYTES_MAX: Final = 64 << 20
 
 logger = system.logger(__name__)
@@ -190,6 +192,8 @@ class SnapshotStore:
         self.directory = directory
         self._older = older
         self._disk = disk
+        self.damage = ""
+        """Why the last snapshot was put aside, until cluster/repair takes note of it."""
 
     def indexes(self) -> list[int]:
         """Log indexes of the snapshots in the folder, oldest first; none of them checked."""
@@ -289,12 +293,17 @@ class SnapshotStore:
     def check(self, index: int) -> None:
         """Raise what `load` would raise. A good file is read in small pieces: the event loop would
         wait while a thread frees a large one."""
-        path, digest = self.path(index), hashlib.sha256()
-        end = max(0, self._disk.file_size(path) - _HASH_BYTES)
-        with contextlib.closing(self._disk.open(path)) as file:
-            for offset in range(0, end, _WRITE_BYTES):
-                digest.update(file.read_at(offset, min(_WRITE_BYTES, end - offset)))
-            prefix, stored = file.read_at(0, _PREFIX.size), file.read_at(end, _HASH_BYTES)
+        with contextlib.closing(self._disk.open(self.path(index))) as file:
+            deque(self.check_in_steps(index, file.read_at), maxlen=0)
+
+    def check_in_steps(self, index: int, read_at: Callable[[int, int], bytes]) -> Iterator[int]:
+        """Do the same with the open file, and yield the offset of each piece."""
+        digest = hashlib.sha256()
+        end = max(0, self._disk.file_size(self.path(index)) - _HASH_BYTES)
+        for offset in range(0, end, _CHECK_BYTES):
+            digest.update(read_at(offset, min(_CHECK_BYTES, end - offset)))
+            yield offset
+        prefix, stored = read_at(0, _PREFIX.size), read_at(end, _HASH_BYTES)
         is_whole = stored == digest.digest() and prefix == _PREFIX.pack(MAGIC, FORMAT_VERSION)
         if not is_whole or self.header(index).log_index != index:
             self.load(index)
@@ -303,6 +312,7 @@ class SnapshotStore:
         """Set a damaged snapshot aside, and log why."""
         logger.error("%s; the file is set aside", damage)
         self.keep_for_analysis(self.path(index), index)
+        self.damage = str(damage)
 
     def keep_for_analysis(self, path: Path, index: int) -> None:
         """Give the file of a useless snapshot the name `.damaged`. Only the latest one is kept."""

@@ -185,14 +185,18 @@ class SnapshotSender:
                 chunk = {"type": "snapshot_chunk", "crc": crc32c(data), "data": data}
                 self.send(peer_id, chunk | place)
             elif self._lists.get(message["index"]) is offer:
-                # The oldest day file may be removed at any time, which renumbers the list. With a
-                # new source name, peers start the transfer again.
+                # The oldest day file may be removed at any time, which renumbers the list.
                 logger.warning("the snapshot for node %d is offered again: %s", peer_id, error)
-                self._lists.clear()
-                self.source = system.chance().getrandbits(63)
+                self.files_changed()
 
         self._reading.add(peer_id)
         self.background(read, done)
+
+    def files_changed(self) -> None:
+        """A file was removed or replaced. With a new source name, peers start their transfers
+        again."""
+        self._lists.clear()
+        self.source = system.chance().getrandbits(63)
 
     def is_busy(self, now_s: float) -> bool:
         """Whether a peer is fetching a snapshot, which a new one would remove."""

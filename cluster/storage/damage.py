@@ -9,6 +9,7 @@ Whoever finds damage writes a note into the folder of the copy. The note outlive
 from __future__ import annotations
 
 import json
+import re
 import struct
 from contextlib import suppress
 from pathlib import Path
@@ -18,6 +19,7 @@ from replicated_exchange.cluster.machine.checksum import crc32c
 from replicated_exchange.cluster.storage.disk import Disk
 
 NOTE_PREFIX: Final = "damage-"
+_NAME: Final = re.compile(f"{NOTE_PREFIX}([a-z][a-z_-]*)")
 _MAGIC: Final = b"EXCHDMGE"
 _VERSION: Final = 1
 _HEAD: Final = struct.Struct("<8sII")
@@ -66,7 +68,7 @@ def noted_damage(disk: Disk, folder: Path) -> dict[str, Damage]:
         names = disk.list_directory(folder)
     except OSError:
         return {}
-    parts = [name.removeprefix(NOTE_PREFIX) for name in names if name.startswith(NOTE_PREFIX)]
+    parts = [found[1] for found in map(_NAME.fullmatch, names) if found]
     return {part: _read(disk, folder, part) for part in parts}
 
 

@@ -23,10 +23,11 @@ For the same reason a full disk does not stop trading: blocks wait in memory unt
 Only a snapshot, which needs complete files, waits with them.
 
 A file that is not the last is never changed, and the last one only grows; copied as they are they
-are the files of another node.
+are the files of another node. Only a repair replaces a file, by one with the same items.
 
 A start checks the newest file that it needs, and of the others only the headers. Their blocks are
-checked when they are read, so the time of a start does not grow with the files.
+checked when they are read, so the time of a start does not grow with the files. A damaged file
+stays in its place, and its good blocks stay readable, until cluster/repair/items.py replaces it.
 """
 
 from __future__ import annotations
@@ -39,7 +40,7 @@ from array import array
 from bisect import bisect_right
 from collections import deque
 from collections.abc import Callable, Iterator
-from contextlib import closing
+from contextlib import closing, suppress
 from dataclasses import KW_ONLY, dataclass, field
 from functools import partial
 from itertools import pairwise
@@ -78,8 +79,6 @@ _GAP = struct.Struct("<Q")
 _DIGITS: Final = 20
 _NO_END: Final = 1 << 64
 _LABEL_BYTES: Final = 16
-_PROBLEMS_TOLD: Final = 3
-_UNUSABLE: Final = "%s: the oldest item is now %d; unusable files are removed: %s"
 _ANY_KIND: Final = re.compile(r"[a-z]+-[0-9]+\.[a-z]+")
 
 logger = system.logger(__name__)
@@ -111,6 +110,8 @@ class FileKind(NamedTuple):
     magic: bytes
     prefix: str
     suffix: str
+    without_first: Callable[[bytes, int], bytes] = lambda payload, count: payload
+    """Drops the first items of a payload. Items that carry their own numbers may stay."""
 
     def name(self, first: int) -> str:
         """Name of the file that begins with item `first`."""
@@ -138,6 +139,16 @@ class Block(NamedTuple):
     payload: bytes
 
 
+class DayFile(NamedTuple):
+    """The file that must have the items `first` to `end` - 1. One of size 0 is missing."""
+
+    first: int
+    end: int
+    path: Path
+    size: int
+    damage: str
+
+
 _ReadAt = Callable[[int, int], bytes]
 """As DiskFile.read_at."""
 
@@ -155,6 +166,17 @@ class _Segment:
     block_offsets: array[int] = field(default_factory=lambda: array("Q"))
     unindexed: tuple[int, int] | None = None
     """Number and offset of the first block that the arrays lack; None: they have all."""
+    damage: str = ""
+    """What is known to be wrong with the file."""
+
+    @classmethod
+    def unread(cls, items: range, path: Path, size: int, damage: str = "") -> _Segment:
+        """A file whose blocks are looked up when they are first needed."""
+        unindexed = items.start, _HEADER.size
+        return cls(items.start, path, items.stop, size, unindexed=unindexed, damage=damage)
+
+    def describe(self) -> DayFile:
+        return DayFile(self.first, self.end, self.path, self.size, self.damage)
 
     def add(self, first: int, end: int, size: int) -> None:
         """Record a block, with which the file has this size."""
@@ -185,10 +207,10 @@ class DayFiles:
     """The files of one kind in one folder. One thread only; every method may raise OSError.
 
     Opening drops everything from item `resume_at` on (1: everything there is) and keeps the files
-    that lead up to it. When the start or a read finds a damaged or missing file, a warning names
-    it, and the items begin behind it. Raises ForeignDayFile, and changes nothing, if the files to
-    continue have another `label` (at most 16 bytes). Beyond `max_bytes` in all, the oldest files
-    are removed. With holders, only files whose items are all below `released_below` are.
+    that lead up to it. `damaged` lists the damage that the start or a read has found. Raises
+    ForeignDayFile, and changes nothing, if the files to continue have another `label` (at most 16
+    bytes). Beyond `max_bytes` in all, the oldest files are removed. With holders, only files whose
+    items are all below `released_below` are.
     """
 
     kind: FileKind
@@ -207,16 +229,16 @@ class DayFiles:
         self._waiting: deque[Block] = deque()
         """Blocks that found the disk full, in order."""
         self._reading: tuple[_Segment, DiskFile] | None = None
-        self._given_up: deque[Path] = deque()
-        """Files up to a damaged one. They go one by one, because there may be hundreds."""
         self.next_number = self.resume_at
         """Number of the next item to be appended."""
         self.disk.make_directory(self.directory)
         firsts = self.kind.firsts(self.disk.list_directory(self.directory))
         self._segments = self._resume(firsts) if self.resume_at > 1 else []
-        kept = {segment.first for segment in self._segments}
+        has_room = not self._segments or self.total_bytes + self.segment_bytes <= self.max_bytes
+        self.lacks_past = self.first_number > 1 and has_room
+        """Whether the start has missed earlier items that `max_bytes` would have let it keep."""
         for first in firsts:
-            if first not in kept:
+            if first >= self.resume_at:
                 self.disk.remove(self.directory / self.kind.name(first))
 
     @property
@@ -286,7 +308,7 @@ class DayFiles:
 
     def _write_unless_full(self, block: Block) -> OSError | None:
         """Write a block, or return the error of a full disk."""
-        data = _encode_block(block)
+        data = encode_block(block)
         try:
             if self._writing is None or self._segments[-1].size + len(data) > self.segment_bytes:
                 self._begin_segment(block.first)
@@ -308,16 +330,14 @@ class DayFiles:
         assert self.first_number <= number < self.next_number, (
             f"item {number}: {self.first_number} to {self.next_number - 1} are here"
         )
-        place = bisect_right(self._segments, number, key=lambda s: s.first) - 1
+        segment = self._segments[bisect_right(self._segments, number, key=lambda s: s.first) - 1]
         try:
-            return self._read_in(self._segments[place], number)
-        except DayFileError as error:
-            if place + 1 < len(self._segments):
-                self._stop_reading()
-                self._given_up += (segment.path for segment in self._segments[: place + 1])
-                del self._segments[: place + 1]
-                logger.warning(_UNUSABLE, self.directory, self.first_number, error)
-            raise
+            return self._read_in(segment, number)
+        except (DayFileError, OSError) as error:
+            if not is_damage(error):
+                raise
+            self.mark_damaged(segment.first, str(error))
+            raise DayFileError(str(error)) from error
 
     def _read_in(self, segment: _Segment, number: int) -> Block:
         read_at = self._file_of(segment).read_at
@@ -332,7 +352,53 @@ class DayFiles:
         """Name and length of each file, oldest first. Raises NoSpace while they are not whole."""
         if self._waiting and not self._catch_up():
             raise self._no_space()
-        return [(segment.path.name, segment.size) for segment in self._segments]
+        return [(segment.path.name, segment.size) for segment in self._segments if segment.size]
+
+    # --- damage -----------------------------------------------------------------------------------
+
+    def listing(self) -> list[DayFile]:
+        """The files as far as they are written, oldest first."""
+        return [each.describe() for each in self._segments]
+
+    def damaged(self) -> list[DayFile]:
+        """Those of them that are known to be damaged or missing."""
+        return [each.describe() for each in self._segments if each.damage]
+
+    def mark_damaged(self, first: int, damage: str) -> None:
+        """Note the damage of the file that begins with item `first`, unless it has been removed.
+        Later items go into a new file."""
+        for segment in self._segments:
+            if segment.first == first and not segment.damage:
+                segment.damage = damage
+                if segment is self._segments[-1]:
+                    self._stop_writing()
+
+    def expect_from(self, first: int) -> None:
+        """Count the items from `first` to the oldest one as those of a missing file."""
+        self._segments.insert(0, self._missing(range(first, self.first_number)))
+
+    def header(self, first: int) -> bytes:
+        """The first bytes of the file that begins with item `first`."""
+        return _encode_header(self.kind.magic, FORMAT_VERSION, first, self.label)
+
+    def replace(self, items: range, draft: Path) -> None:
+        """Put a synced file with the first or all items of a damaged one in its place."""
+        place = next((at for at, s in enumerate(self._segments) if s.first == items.start), None)
+        if place is None:  # it has been removed meanwhile
+            self.disk.remove(draft)
+            return
+        old = self._segments[place]
+        new = [_Segment.unread(items, old.path, self.disk.file_size(draft))]
+        if items.stop < old.end:
+            new.append(self._missing(range(items.stop, old.end)))
+        self._stop_reading()
+        self.disk.rename(draft, old.path)
+        self.disk.sync_directory(self.directory)
+        self._segments[place : place + 1] = new
+
+    def _missing(self, items: range) -> _Segment:
+        path = self.directory / self.kind.name(items.start)
+        return _Segment.unread(items, path, 0, f"{path}: the file is missing")
 
     def close(self) -> None:
         """Close what is open. Nothing can be appended or read after it."""
@@ -365,14 +431,12 @@ class DayFiles:
         path = self.directory / self.kind.name(first)
         file = self.disk.create(path)
         try:
-            file.write_at(0, _encode_header(self.kind.magic, FORMAT_VERSION, first, self.label))
+            file.write_at(0, self.header(first))
         except OSError:
             file.close()
             raise
         self._writing = file
         self._segments.append(_Segment(first, path, first))
-        if self._given_up:
-            self.disk.remove(self._given_up.popleft())
         while self.released_below is None and self._remove_oldest():
             pass
 
@@ -383,43 +447,40 @@ class DayFiles:
         if self.released_below is not None and self._segments[0].end > self.released_below:
             return False
         self._stop_reading()
-        self.disk.remove(self._segments[0].path)
+        with suppress(FileNotFoundError):
+            self.disk.remove(self._segments[0].path)
         del self._segments[0]
         return True
 
     def _resume(self, firsts: list[int]) -> list[_Segment]:
         """From the newest file to the oldest: those that lead up to `next_number`."""
-        end = self.next_number
         found: list[_Segment] = []
-        problems: list[str] = []
-        for first in reversed(firsts):
-            if first >= end:
-                continue
+        for first in reversed([first for first in firsts if first < self.next_number]):
+            items = range(first, found[-1].first if found else self.next_number)
             path = self.directory / self.kind.name(first)
-            size = self.disk.file_size(path)
+            segment = _Segment.unread(items, path, self.disk.file_size(path))
             try:
                 with closing(self.disk.open(path)) as file:
-                    if found and not problems:
+                    if found:
                         header = file.read_at(0, _HEADER.size)
                         _check_header(header, path, self.kind, first=first, label=self.label)
-                        segment = _Segment(first, path, end, size, unindexed=(first, _HEADER.size))
                     else:
-                        segment = _scan(self.kind, file, path, size, range(first, end), self.label)
-                    if segment.size < size:
-                        file.truncate(segment.size)
+                        size = segment.size
+                        segment = _scan(self.kind, file, path, size, items, self.label)
+                        if segment.size < size:
+                            file.truncate(segment.size)
             except ForeignDayFile:
                 raise
             except DayFileError as error:
-                problems.append(str(error))
-            else:
-                found.append(segment)
-                end = first
-        if problems or not found:
-            why = "; ".join(problems[:_PROBLEMS_TOLD]) or "there are no files"
-            if len(problems) > _PROBLEMS_TOLD:
-                why += f"; and {len(problems) - _PROBLEMS_TOLD} more"
-            logger.warning(_UNUSABLE, self.directory, end, why)
+                segment.damage = str(error)
+            found.append(segment)
         return found[::-1]
+
+
+def is_damage(error: BaseException) -> bool:
+    """Whether an error of a read shows that a file's content is lost."""
+    is_bad_sector = isinstance(error, OSError) and error.errno == errno.EIO
+    return is_bad_sector or isinstance(error, DayFileError | FileNotFoundError)
 
 
 def _scan(
@@ -552,7 +613,7 @@ def blocks_from(
     for first, end in pairwise([*firsts[place:], _NO_END] if place >= 0 else ()):
         path = directory / kind.name(first)
         size = disk.file_size(path)
-        segment = _Segment(first, path, end, size, unindexed=(first, _HEADER.size))
+        segment = _Segment.unread(range(first, end), path, size)
         if mark.path == path and mark.number <= number:
             segment.unindexed = mark.number, mark.offset
         with closing(disk.open(path)) as file:
@@ -564,6 +625,25 @@ def blocks_from(
                 number = min(block.end, end)
                 yield block._replace(end=number)
     raise DayFileError(f"{directory}: no file has item {number}")
+
+
+def check_file(kind: FileKind, file: DayFile, read_at: _ReadAt) -> Iterator[int]:
+    """Read a file block by block, and yield the offset behind each. Raises DayFileError."""
+    _check_header(read_at(0, _HEADER.size), file.path, kind, first=file.first)
+    reached = file.first
+    for block, behind in _blocks(read_at, file.path, file.first, file.size):
+        reached = block.end
+        if reached >= file.end:
+            return
+        yield behind
+    if reached < file.end:
+        raise DayFileError(f"{file.path}: ends with item {reached - 1}, not {file.end - 1}")
+
+
+def decode_blocks(data: bytes, first: int) -> list[Block]:
+    """Read the results of `encode_block` for items from `first` on. Raises DayFileError."""
+    read_at = partial(_read_at, data)
+    return [block for block, _ in _blocks(read_at, Path("a message"), first, len(data), offset=0)]
 
 
 def _read_at(content: bytes, offset: int, size: int) -> bytes:
@@ -604,7 +684,8 @@ def _check_header(
     return int(found_first)
 
 
-def _encode_block(block: Block) -> bytes:
+def encode_block(block: Block) -> bytes:
+    """The bytes of a block in a file."""
     first, end, payload = block
     assert end > first, "a block without items"
     count, payload = (end - first, payload) if payload else (0, _GAP.pack(end - first))
@@ -612,9 +693,10 @@ def _encode_block(block: Block) -> bytes:
     return b"".join((_CRC.pack(crc32c(payload, crc32c(head))), head, payload))
 
 
-def _blocks(read_at: _ReadAt, path: Path, first: int, size: int) -> Iterator[tuple[Block, int]]:
+def _blocks(
+    read_at: _ReadAt, path: Path, first: int, size: int, offset: int = _HEADER.size
+) -> Iterator[tuple[Block, int]]:
     """Each block, and the offset behind it. Raises DayFileError at the first other bytes."""
-    offset = _HEADER.size
     while offset < size:
         block, next_offset = _read_block(read_at, path, offset, size)
         if block.first != first:

@@ -75,6 +75,9 @@ class DiskFile(Protocol):
     def read_at(self, offset: int, size: int) -> bytes:
         """Up to `size` bytes from `offset` on, fewer only at the end of the file."""
 
+    def drop_cache(self, offset: int, size: int) -> None:
+        """Let the next read of this range come from the disk, as far as the system supports it."""
+
     def truncate(self, size: int) -> None:
         """Cut the file off behind its first `size` bytes."""
 
@@ -185,6 +188,10 @@ class RealDiskFile:
                 break
             data += more
         return data
+
+    def drop_cache(self, offset: int, size: int) -> None:
+        if sys.platform != "darwin":
+            os.posix_fadvise(self._descriptor, offset, size, os.POSIX_FADV_DONTNEED)
 
     def truncate(self, size: int) -> None:
         os.ftruncate(self._descriptor, size)

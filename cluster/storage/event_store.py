@@ -75,9 +75,9 @@ class _Calls(dict[Callable[[], None], None]):
 class EventStore:
     """Batches of events, appended in order and read from any event number.
 
-    Opening keeps the events before `resume_at` as far as the files have them without a gap, and
-    drops the rest; 1 starts empty. `recent_records`, `recent_events` and `recent_bytes` limit the
-    memory. `max_bytes` limits the files: beyond it the oldest file of `segment_bytes` is deleted.
+    Opening keeps the events before `resume_at`, and drops the rest; 1 starts empty.
+    `recent_records`, `recent_events` and `recent_bytes` limit the memory.
+    `max_bytes` limits the files: beyond it the oldest file of `segment_bytes` is deleted.
     Events are written `block_bytes` at a time, on the caller's thread. Not thread-safe. Raises
     EventStoreError if the files cannot be opened.
     """
@@ -299,8 +299,8 @@ class EventStore:
             block = self._files.read(seq)
         except (OSError, DayFileError) as error:
             raise EventStoreError(
-                f"{error}. Restart this node if the error repeats: it continues without the "
-                "damaged file and the older ones; other nodes have the events"
+                f"{error}. The node fetches damaged events from the other nodes: try again, and "
+                "see `exchange status`"
             ) from error
         return _stored_in(block, seq)
 

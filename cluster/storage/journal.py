@@ -34,6 +34,7 @@ from replicated_exchange.cluster.storage.segment import (
     JournalError,
     LogState,
     RecordKind,
+    SegmentFile,
     SegmentWriter,
     encode_record,
 )
@@ -319,6 +320,16 @@ class Journal:
     def bytes_on_disk(self) -> int:
         """Bytes in use in all segment files."""
         return self._writer.bytes_on_disk
+
+    @property
+    def segments(self) -> list[SegmentFile]:
+        """The files, oldest first."""
+        return self._writer.segments
+
+    def end_segment(self) -> None:
+        """Let the next flush begin a new file. Does nothing while a flush runs."""
+        if self._running is None:
+            self._writer.end_segment()
 
     # --- flushing ---------------------------------------------------------------------------------
 

@@ -23,7 +23,7 @@ from crc32c import crc32c
 from replicated_exchange.cluster.codec import CodecError, pack, unpack
 from replicated_exchange.cluster.members.identity import NO_IDENTITY, Identity
 from replicated_exchange.cluster.storage.disk import Disk
-from replicated_exchange.cluster.storage.segment import JournalError
+from replicated_exchange.cluster.storage.segment import DamagedLog, JournalError
 
 FILE_NAME: Final = "voter"
 _MAGIC: Final = b"EXCHVOTE"
@@ -32,6 +32,10 @@ _SUSPENDED: Final = "suspended"
 _HEAD = struct.Struct("<8sII")
 _CRC = struct.Struct("<I")
 _VERSION_1 = struct.Struct("<8sIQI")
+
+
+class DamagedMarker(DamagedLog):
+    """The marker cannot show whether the journal beside it is the node's latest."""
 
 
 class Marker(NamedTuple):
@@ -54,10 +58,7 @@ def find_marker(disk: Disk, directory: Path) -> Marker | None:
         birthmark = disk.birthmark(path)
     except OSError as error:
         raise JournalError(f"{path}: cannot be read: {error}") from error
-    damaged = JournalError(
-        f"{path}: damaged. If the other nodes hold the data, and while all of them are up, run "
-        f"`exchange recovery set-aside {directory.parent}` and start this node again"
-    )
+    damaged = DamagedMarker(f"{path}: damaged")
     if len(data) < _HEAD.size or data[: len(_MAGIC)] != _MAGIC:
         raise damaged
     _, version, crc = _HEAD.unpack_from(data)
@@ -103,13 +104,14 @@ def write_marker(
     identity: Identity = NO_IDENTITY,
     *,
     is_suspended: bool = False,
+    is_copy: bool = False,
 ) -> None:
-    """Durably mark the folder as a voter's. Raises JournalError."""
+    """Durably mark the folder as a voter's, or as the copy of one. Raises JournalError."""
     path = directory / FILE_NAME
     temporary = directory / f"{FILE_NAME}.tmp"
     try:
         file = disk.create(temporary)
-        birthmark = disk.birthmark(temporary)
+        birthmark = b"" if is_copy else disk.birthmark(temporary)
         body = pack((node_id, {_SUSPENDED: birthmark} if is_suspended else birthmark, *identity))
         file.write_at(0, _HEAD.pack(_MAGIC, _VERSION, _checksum(_VERSION, body)) + body)
         file.sync_data()

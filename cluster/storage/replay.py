@@ -10,6 +10,7 @@ from typing import TypeAlias
 from replicated_exchange.cluster.storage.disk import Disk
 from replicated_exchange.cluster.storage.segment import (
     EMPTY,
+    DamagedLog,
     JournalError,
     LogState,
     NewerFormat,
@@ -112,16 +113,6 @@ class RecoveredLog:
     dirty_end: int
 
 
-def rebuild_advice(folder: Path) -> str:
-    """Return the operator's steps for a damaged folder."""
-    return (
-        "Nothing was changed on disk. The other nodes hold the data: while all of them are up, "
-        f"run `exchange recovery set-aside {folder}`, start this node again, and wait until "
-        "`exchange status` shows that it has caught up (docs/operate/runbooks.md, A file is "
-        "damaged)"
-    )
-
-
 def recover(disk: Disk, directory: Path) -> RecoveredLog:
     """Read all segments of a folder, changing nothing.
 
@@ -169,5 +160,5 @@ def recover(disk: Disk, directory: Path) -> RecoveredLog:
     return RecoveredLog(replay, segments, data[: scan.end], scan.dirty_end)
 
 
-def _damaged(path: Path, offset: int, what: str) -> JournalError:
-    return JournalError(f"{path} at byte {offset}: {what}. {rebuild_advice(path.parent.parent)}.")
+def _damaged(path: Path, offset: int, what: str) -> DamagedLog:
+    return DamagedLog(f"{path} at byte {offset}: {what}")

@@ -30,7 +30,7 @@ from __future__ import annotations
 
 import contextlib
 import struct
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from enum import IntEnum
 from pathlib import Path
@@ -73,6 +73,17 @@ _SMALL_FLUSH_BYTES: Final = AHEAD_BYTES // 4
 
 class JournalError(Exception):
     """The journal cannot be trusted or continued; the text gives file, place, fault and remedy."""
+
+
+class DamagedLog(JournalError):
+    """The files of a node's folder no longer give its log. `cause` says what was found."""
+
+    def __init__(self, cause: str) -> None:
+        super().__init__(
+            f"{cause}. Nothing was changed on disk. The node repairs this when it starts: it keeps "
+            "the files, and fetches the log from the other nodes"
+        )
+        self.cause = cause
 
 
 class SegmentError(Exception):
@@ -150,7 +161,7 @@ class SegmentScan:
     mark_behind: int | None
 
 
-@dataclass(slots=True)
+@dataclass(slots=True, eq=False)
 class SegmentFile:
     """A segment: bytes in use, bytes reserved, and a bound on the entries that it is needed for."""
 
@@ -190,14 +201,16 @@ def decode_header(data: bytes) -> tuple[SegmentHeader, int]:
     first_index, next_index, commit_index, term = numbers
     if magic != MAGIC:
         raise SegmentError(0, f"begins with {magic!r} instead of {MAGIC!r}: not a journal segment")
-    if version > FORMAT_VERSION:
+    has_vote = vote_length != _NO_VOTE
+    end = _HEADER.size + (vote_length if has_vote else 0)
+    # If the checksum fits this program's version, the version itself is damaged.
+    as_ours = MAGIC + _CRC.pack(FORMAT_VERSION) + data[_HEADER_CRC_AT:end]
+    if version > FORMAT_VERSION and _header_crc(as_ours) != crc:
         raise NewerFormat(
             8,
             f"format version {version}, this program knows versions up to {FORMAT_VERSION}: "
             "it was written by a newer program; start that one, or a newer one, on this folder",
         )
-    has_vote = vote_length != _NO_VOTE
-    end = _HEADER.size + (vote_length if has_vote else 0)
     computed = _header_crc(data[:end])
     if computed != crc or end > len(data):
         raise SegmentError(0, f"header checksum is {computed:08x}, the file has {crc:08x}")
@@ -241,6 +254,15 @@ class SegmentWriter:
     def bytes_on_disk(self) -> int:
         """Bytes in use in all segments."""
         return sum(segment.used_bytes for segment in self._segments)
+
+    @property
+    def segments(self) -> list[SegmentFile]:
+        """The files, oldest first."""
+        return [*self._segments]
+
+    def end_segment(self) -> None:
+        """Let the next flush begin a new file."""
+        self._segments[-1].reserved_bytes = self._written_end = 0
 
     def resume(self, segments: list[SegmentFile], content: bytes) -> None:
         """Continue the last of the existing segments, whose good records end with `content`, in a
@@ -330,7 +352,8 @@ class SegmentWriter:
         The record that drops those entries must be durable by now. Each removal is made durable
         before the next, so that the files never have a gap."""
         while len(self._segments) > 1 and self._segments[0].highest_index < first_index:
-            self._disk.remove(self._segments[0].path)
+            with contextlib.suppress(FileNotFoundError):
+                self._disk.remove(self._segments[0].path)
             self._disk.sync_directory(self._directory)
             del self._segments[0]
 
@@ -397,6 +420,22 @@ def _end_of_content(data: bytes) -> int:
         end -= len(zeros)
     start = max(0, end - len(zeros))
     return start + len(data[start:end].rstrip(b"\0"))
+
+
+def check_segment(read_at: Callable[[int, int], bytes], size: int) -> Iterator[int]:
+    """Read the first `size` bytes of a segment record by record, and yield the offset behind each.
+    Raises SegmentError."""
+    header, offset = decode_header(read_at(0, _HEADER.size + MAX_VOTED_FOR_BYTES))
+    if not read_at(header.reserved_bytes - 1, 1):
+        raise SegmentError(0, f"the file was {header.reserved_bytes} bytes long and was shortened")
+    while offset < size:
+        head = read_at(offset, RECORD_BYTES).ljust(RECORD_BYTES, b"\0")
+        _, length, *_ = _RECORD.unpack(head)
+        record = read_at(offset, min(8 + length, size - offset))
+        if next(_records(record, 0, len(record)), None) is None:
+            raise SegmentError(offset, _record_problem(record, 0))
+        offset += len(record)
+        yield offset
 
 
 def scan_segment(data: bytes, number: int) -> SegmentScan:

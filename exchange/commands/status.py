@@ -189,7 +189,8 @@ def _examine(config: Config) -> tuple[_Facts, tuple[Table, *tuple[str, ...]], in
     for node in answering:
         if node.get("replaying"):
             lines.append(f"node {node['node_id']} is replaying its journal, and joins afterwards")
-        problems = node.get("clock_warning"), node.get("disk_warning"), node.get("snapshot_problem")
+        problems = [node.get("clock_warning"), node.get("disk_warning")]
+        problems += node.get("snapshot_problem"), *node.get("damage", {}).values()
         lines += [WarningLine(f"node {node['node_id']}: {each}") for each in problems if each]
     for node in answering[:1]:  # all have the same warnings; the leader knows most about the others
         waits = [each["waits_for"] for each in answering if each.get("waits_for")]

@@ -1,4 +1,4 @@
-"""The last words of a node that a log entry has stopped, in DATA/log/node-N.crash.
+"""The last words of a node that has stopped itself, in DATA/log/node-N.crash.
 
 A crash of the compiled core leaves only Python's trace there. The next start finds the entry in a
 child, and stops with the same sentence as after an exception. Like a log, the file is for people:
@@ -23,6 +23,9 @@ if TYPE_CHECKING:
     from replicated_exchange.cluster.recovery.failed_entry import Rehearsal
 
 IF_ALL_STOP: Final = f"If the nodes stop again at each start, see {RUNBOOK}"
+
+_OTHER_CAUSE: Final = "stopped: "
+"""Precedes every cause but a log entry."""
 
 logger = system.logger(__name__)
 
@@ -61,12 +64,17 @@ def forget_failure(config: Config, node_id: int) -> None:
 @contextmanager
 def noting_failure(config: Config, node_id: int) -> Iterator[None]:
     """Run a node. Raises EntryFailed instead if it has crashed, and would crash again."""
+    from replicated_exchange.cluster.node.node import NodeFailed  # noqa: PLC0415
+    from replicated_exchange.cluster.storage.event_store import EventStoreError  # noqa: PLC0415
+    from replicated_exchange.cluster.storage.segment import JournalError  # noqa: PLC0415
+
     path = _path(config, node_id)
     try:
         if words := _last_words(config, node_id):
-            if RUNBOOK not in words:
-                logger.error("the previous run has crashed: %s", words)
-            _try_entries(config.data_dir / f"node-{node_id}")
+            if not words.startswith(_OTHER_CAUSE):
+                if RUNBOOK not in words:
+                    logger.error("the previous run has crashed: %s", words)
+                _try_entries(config.data_dir / f"node-{node_id}")
             forget_failure(config, node_id)
         with ExitStack() as stack:
             if system.owns_process():
@@ -74,9 +82,10 @@ def noting_failure(config: Config, node_id: int) -> Iterator[None]:
                     faulthandler.enable(stack.enter_context(path.open("ab")))
                     stack.callback(faulthandler.enable)
             yield
-    except EntryFailed as failure:
+    except (EntryFailed, JournalError, EventStoreError, NodeFailed) as failure:
+        start = "" if isinstance(failure, EntryFailed) else _OTHER_CAUSE
         with suppress(OSError):
-            path.write_text(f"{failure}\n", errors="replace")
+            path.write_text(f"{start}{failure}\n", errors="replace")
         raise
 
 
@@ -91,9 +100,18 @@ def _try_entries(folder: Path) -> None:
 
 def failure_lines(config: Config, stopped: list[int]) -> list[str]:
     """For `exchange status`: why nodes of this machine have stopped."""
+    from replicated_exchange.cluster.storage.damage import noted_damage  # noqa: PLC0415
+    from replicated_exchange.cluster.storage.disk import RealDisk  # noqa: PLC0415
+
     nodes: dict[str, list[str]] = {}
+    notes: list[str] = []
     for node_id in stopped:
         if words := _last_words(config, node_id):
-            crash = f"a crash, whose trace is in {config.data_dir / 'log'}. {IF_ALL_STOP}"
-            nodes.setdefault(words if RUNBOOK in words else crash, []).append(str(node_id))
-    return [f"node {', '.join(ids)} stopped: {words}" for words, ids in nodes.items()]
+            if RUNBOOK not in words and not words.startswith(_OTHER_CAUSE):
+                words = f"a crash, whose trace is in {config.data_dir / 'log'}. {IF_ALL_STOP}"
+            nodes.setdefault(words.removeprefix(_OTHER_CAUSE), []).append(str(node_id))
+        for damage in noted_damage(RealDisk(), config.data_dir / f"node-{node_id}").values():
+            if damage.cause not in words:
+                remedy = damage.remedy or "Start the node, which repairs it"
+                notes.append(f"node {node_id}: {damage._replace(remedy=remedy).sentence()}")
+    return [f"node {', '.join(ids)} stopped: {words}" for words, ids in nodes.items()] + notes

@@ -109,6 +109,7 @@ class RecordingFile:
         self.read_at = file.read_at
         self.write_back = file.write_back
         self.write_behind = file.write_behind
+        self.drop_cache = file.drop_cache
         self.close = file.close
 
     def write_at(self, offset: int, data: bytes) -> None:

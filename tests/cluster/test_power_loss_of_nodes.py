@@ -84,7 +84,7 @@ class LiveNode:
             storage,
             UnforkedRuntime(),
             replay=lambda *_: pytest.fail("no replay check is due"),
-            on_snapshot_received=self._snapshot_received,
+            restart=self._snapshot_received,
             on_fatal=self.cluster.failures.append,
         )
         await self.core.start(Nobody())
