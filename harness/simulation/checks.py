@@ -85,8 +85,6 @@ class Checks(Watch):
         `interrupted`: an earlier start was cut short, and may have restarted the journal at a
         snapshot."""
         node = member.node_id
-        if storage.events.first_event_seq > 1:
-            raise Violation(f"node {node} has lost events before {storage.events.first_event_seq}")
         self._commit_positions[node] = self._apply_positions[node] = storage.base_index
         found, before = DiskLog.of(storage.journal), self._disks[node]
         job = self._unfinished.pop(node, None)

@@ -125,7 +125,7 @@ class _Handle:
     def write_back(self, offset: int, size: int) -> None:
         assert self._open
 
-    write_behind = write_back
+    write_behind = drop_cache = write_back
 
     def allocate(self, size: int) -> None:
         assert self._open

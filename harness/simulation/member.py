@@ -6,32 +6,37 @@ import random
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, replace
 from functools import partial
+from pathlib import Path
 from typing import Any, ClassVar
 
 from replicated_exchange import native
+from replicated_exchange.cluster.applier import CommandKeeper
 from replicated_exchange.cluster.client_port.port import ClientPort
 from replicated_exchange.cluster.codec import ClientFrame, CodecError, pack
 from replicated_exchange.cluster.consensus.guard import SafetyViolation
 from replicated_exchange.cluster.consensus.member import Consensus
 from replicated_exchange.cluster.consensus.raft import RaftCore
 from replicated_exchange.cluster.core import NodeCore, SitePart
-from replicated_exchange.cluster.interface import AppliedBatch
+from replicated_exchange.cluster.interface import AppliedBatch, EventSink
 from replicated_exchange.cluster.machine.forks import ChildFailed, Done
 from replicated_exchange.cluster.members.identity import Introductions
 from replicated_exchange.cluster.node.fast_path_parts import add_fast_path
+from replicated_exchange.cluster.repair.evidence import open_repaired
+from replicated_exchange.cluster.repair.pace import ON_SUSPICION
 from replicated_exchange.cluster.settings import NodeSettings
 from replicated_exchange.cluster.snapshots.node_storage import NodeStorage
 from replicated_exchange.cluster.snapshots.replay_process import Replayed, replay
 from replicated_exchange.cluster.snapshots.store import (
+    DamagedSnapshot,
     SnapshotStore,
     decode_snapshot,
     encode_snapshot,
 )
-from replicated_exchange.cluster.storage.day_files import UnsyncedDayFiles
+from replicated_exchange.cluster.storage.day_files import DayFiles, UnsyncedDayFiles
 from replicated_exchange.cluster.storage.event_store import EventStore, EventStoreError
 from replicated_exchange.cluster.storage.journal import FlushDone, FlushJob, Journal
 from replicated_exchange.cluster.storage.marker import counts_as_voter, find_marker
-from replicated_exchange.cluster.storage.segment import MARK_BYTES, SUFFIX, JournalError
+from replicated_exchange.cluster.storage.segment import MARK_BYTES, SUFFIX, DamagedLog, JournalError
 from replicated_exchange.exchange.service.replicated import ExchangeService
 from replicated_exchange.harness.simulation.disk import PowerLoss, SimulatedDisk
 from replicated_exchange.harness.simulation.disk_log import DiskLog
@@ -82,6 +87,8 @@ class SimulatedNode:
 
     fast_path_class: ClassVar[Any] = native.core.FastPath if native.IS_COMPILED else None
     """The class of the fast path of all nodes; with None they run in Python alone."""
+    folders: ClassVar = FOLDERS
+    repair_pace: ClassVar = ON_SUSPICION
 
     def __init__(
         self, node_id: int, world: World, fabric: Fabric, watch: Watch, options: Options
@@ -106,6 +113,7 @@ class SimulatedNode:
         """Whether it is replaying committed entries, before it connects to the others."""
         self.flipped = ""
         """A file in which a bit flipped while the node was down."""
+        self._has_noticed = False
         own = replace(options.nodes, node_id=node_id, observer_ids=options.observers)
         self.settings = with_members(own, options.members)
         self.service: type[ExchangeService] = ExchangeService
@@ -173,14 +181,6 @@ class SimulatedNode:
         except (JournalError, EventStoreError, OSError, CodecError) as error:
             if self.is_too_old(error):
                 self._end()
-            elif self.flipped:  # the file is named, and the operator does what the text says
-                if self.flipped not in str(error):
-                    text = f"node {self.node_id}: a bit flipped in {self.flipped}: {error}"
-                    raise Violation(text) from error
-                self.world.count("flipped bits noticed")
-                self._end()
-                self.wipe()
-                self.start_after(0.01)
             elif self.is_mistaken and "belongs to" in str(error):
                 self._report("mistaken starts refused", f" refuses to start: {error}")
                 self._end()
@@ -203,19 +203,11 @@ class SimulatedNode:
     def _open(self, runtime: MemberRuntime) -> None:
         """As cluster/node/node.py does it."""
         was_interrupted, self._was_interrupted = self._was_interrupted, True
-        storage = NodeStorage(
-            self.service,
-            self.disk,
-            FOLDERS,
-            node_id=self.node_id,
-            configured=self.settings.identity,
-            segment_bytes=self.settings.segment_bytes,
-        )
+        identity = self.settings.identity
+        storage = open_repaired(self._storage, self.disk, self.folders, self.node_id, identity)
         self._was_interrupted = False
-        if self.flipped:
-            raise Violation(
-                f"node {self.node_id} does not see a bit that flipped in {self.flipped}"
-            )
+        self._opened(storage)
+        sinks, keeper, day_files = self._consumers(storage)
         self.journal = storage.journal
         if self.keeps_backups and self.own_disk is None:
             self.backup = self.disk.copy(), DiskLog.of(storage.journal)
@@ -229,11 +221,13 @@ class SimulatedNode:
         self._watch_snapshots(storage.snapshots)
         core = NodeCore(
             self.settings,
-            {},
+            sinks,
             storage,
             runtime,
             replay=self._replay,
-            on_snapshot_received=self._snapshot_received,
+            restart=self._restart,
+            keeper=keeper,
+            repair_pace=self.repair_pace,
             on_fatal=self.fatal,
             make_site=self.make_site and partial(self.make_site, storage),
             on_removed=lambda why: self._stop_as_removed(runtime),
@@ -250,7 +244,7 @@ class SimulatedNode:
             )
         self.core = core
         self.is_starting = True
-        for _ in core.start(self.port).__await__():
+        for _ in core.start(self.port, day_files).__await__():
             pass  # it waits for nothing but the next turn of a loop
         self.is_starting = False
         self.watch.takes_part(self)
@@ -261,6 +255,44 @@ class SimulatedNode:
             self.journal.first_index,
             self.journal.last_index,
         )
+
+    def _storage(self) -> NodeStorage:
+        try:
+            return NodeStorage(
+                self.service,
+                self.disk,
+                self.folders,
+                node_id=self.node_id,
+                configured=self.settings.identity,
+                segment_bytes=self.settings.segment_bytes,
+            )
+        except (DamagedLog, DamagedSnapshot) as error:
+            self._found_damage(error)
+            raise
+
+    def _found_damage(self, error: JournalError) -> None:
+        """The node is going to set its journal aside, which must never follow from a mere crash."""
+        if not (self.flipped and self.flipped in str(error)):
+            raise Violation(f"node {self.node_id} has lost its log: {error}") from error
+        self._report("flipped bits noticed", f" finds damage: {error}")
+        self._has_noticed = True
+        self.watch.wiped(self)
+
+    def _opened(self, storage: NodeStorage) -> None:
+        if self.flipped and not self._has_noticed:
+            raise Violation(
+                f"node {self.node_id} does not see a bit that flipped in {self.flipped}"
+            )
+        self.flipped, self._has_noticed = "", False
+        events = storage.events
+        if self.own_disk is None and (events.first_event_seq > 1 or events.day_files.damaged()):
+            raise Violation(f"node {self.node_id} has lost events: {events.day_files.listing()}")
+
+    def _consumers(
+        self, storage: NodeStorage
+    ) -> tuple[dict[str, EventSink], CommandKeeper | None, list[DayFiles]]:
+        """The node's sinks, its keeper, and their files."""
+        return {}, None, []
 
     def _watch_commits(self, journal: Journal) -> None:
         note = journal.setRaftCommitIndex
@@ -348,9 +380,9 @@ class SimulatedNode:
         self._report("replay checks", f" replayed from {replayed.base_index} to {index}")
         return replayed
 
-    def _snapshot_received(self, index: int) -> None:
+    def _restart(self, why: str) -> None:
         """Close and start again, as the process around a live node does."""
-        self.world.note("node %d received the snapshot after %d", self.node_id, index)
+        self.world.note("node %d starts again: %s", self.node_id, why)
         self._end()
         self.start_after(0.001)
 
@@ -380,7 +412,7 @@ class SimulatedNode:
         """The disk is lost, and replaced by an empty one."""
         self.crash(power_loss=False)
         self.watch.wiped(self)
-        self.flipped = ""
+        self.flipped, self._has_noticed = "", False
         self.disk = SimulatedDisk(random.Random(self.world.rng.random()))
         self._report("disks lost", " lost its disk")
 
@@ -403,13 +435,14 @@ class SimulatedNode:
             self.settings, self.own_settings = self.own_settings, None
 
     def flip_bit(self) -> None:
-        """Flip one bit of the journal while the node is down. The bit lies before the last synced
-        mark, because later damage cannot be told from a torn end (cluster/storage/segment.py)."""
-        assert not self.is_up
+        """Flip one bit of the journal. The bit lies before the last synced mark, because later
+        damage cannot be told from a torn end (cluster/storage/segment.py)."""
         synced_bytes = {
             name: self.disk.filled_before(name) - MARK_BYTES
             for name in sorted(self.disk.names)
-            if name.endswith(SUFFIX) and self.disk.filled_before(name) > MARK_BYTES
+            if Path(name).parent == FOLDERS.wal
+            and name.endswith(SUFFIX)
+            and self.disk.filled_before(name) > MARK_BYTES
         }
         if synced_bytes:
             self.flipped = name = self.world.rng.choice(list(synced_bytes))

@@ -29,6 +29,9 @@ from replicated_exchange.cluster.consensus.observer import Observer
 from replicated_exchange.cluster.consensus.raft import RaftCore
 from replicated_exchange.cluster.leader.leadership import Leadership
 from replicated_exchange.cluster.members.identity import Introductions
+from replicated_exchange.cluster.repair import comparison, evidence, items
+from replicated_exchange.cluster.repair.node_repair import NodeRepair
+from replicated_exchange.cluster.repair.scrub import Scrub
 from replicated_exchange.cluster.replication.clock import ClockComparison, NodeClock
 from replicated_exchange.cluster.replication.replica import Replica
 from replicated_exchange.cluster.replication.upgrades import Upgrades
@@ -52,6 +55,7 @@ from replicated_exchange.cluster.storage.segment import SegmentWriter
 from replicated_exchange.harness.campaigns import Outcome
 from replicated_exchange.harness.simulation.automatic import is_automatic
 from replicated_exchange.harness.simulation.checks import Checks
+from replicated_exchange.harness.simulation.damage import has_damage
 from replicated_exchange.harness.simulation.member import SimulatedNode
 from replicated_exchange.harness.simulation.mutants import fast_path_without
 from replicated_exchange.harness.simulation.run import fast_path_class, run_seed
@@ -1147,7 +1151,65 @@ STEADY = (
     ),
 )
 
+REPAIRS = tuple(
+    mutation._replace(suits=has_damage)
+    for mutation in (
+        Mutation(
+            "R1",
+            "a node without its journal votes for one that lacks a committed entry",
+            *in_its_code(
+                evidence.open_repaired,
+                "    evidence.set_aside()\n    return",
+                "    evidence.set_aside()\n    storage = open_storage()\n"
+                "    marker.write_marker(disk, folders.wal, node_id)\n    return storage or",
+            ),
+            noticed_by="was committed there",
+        ),
+        Mutation(
+            "R2",
+            "voters that have all set their journals aside found a new exchange",
+            Founding,
+            "alone_knows_of_log",
+            lambda _: False,
+        ),
+        Mutation(
+            "R3",
+            "a node gives its state up although no majority has another one",
+            *in_its_code(comparison.judge, "Verdict.UNDECIDED", "Verdict.OUTVOTED"),
+            noticed_by="a state that is right",
+        ),
+        Mutation(
+            "R4",
+            "an outvoted node starts again on the snapshots of its wrong state",
+            NodeRepair,
+            "_judged",
+            edited("Scope.ALL", "Scope.RECENT_EVENTS"),
+        ),
+        Mutation(
+            "R5",
+            "nodes with three different states continue to trade",
+            NodeRepair,
+            "_halt",
+            always(None),
+        ),
+        Mutation(
+            "R6",
+            "a repaired file has the messages of a peer's block under other numbers",
+            *in_its_code(items._readable, "first - block.first", "0"),
+            noticed_by="other messages",
+        ),
+        Mutation(
+            "files are read in the background",
+            "damage in a file that nobody reads is never repaired",
+            Scrub,
+            "_rest",
+            always(None),
+        ),
+    )
+)
+
 MUTATIONS = (
+    *REPAIRS,
     *STEADY,
     *SITES,
     *AUTOMATIC,

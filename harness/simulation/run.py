@@ -19,6 +19,7 @@ from replicated_exchange.harness.simulation.auditor import Auditor
 from replicated_exchange.harness.simulation.automatic import AutomaticRun, is_automatic
 from replicated_exchange.harness.simulation.checks import Checks
 from replicated_exchange.harness.simulation.clocks import WrongClock, has_wrong_clocks, with_limit
+from replicated_exchange.harness.simulation.damage import DamageRun, has_damage
 from replicated_exchange.harness.simulation.epoch_checks import EpochChecks
 from replicated_exchange.harness.simulation.faults import FAULT_KINDS, Nemesis
 from replicated_exchange.harness.simulation.gateway import Gateway
@@ -328,13 +329,19 @@ def run_seed(seed: int) -> Outcome:
     """Run one seed. The same seed gives the same run, in any process."""
     with as_it_was(), _quiet_and_quick():
         disk_gate._SLOW_S = _SLOW_FLUSH_S  # type: ignore[misc]
-        return _run_sites(seed) if has_sites(seed) or is_automatic(seed) else Run(seed).go()
+        for suits, kind in _OTHER_RUNS:
+            if suits(seed):
+                return _run_other(seed, kind)
+        return Run(seed).go()
 
 
-def _run_sites(seed: int) -> Outcome:
+_OTHER_RUNS = ((has_sites, SiteRun), (is_automatic, AutomaticRun), (has_damage, DamageRun))
+
+
+def _run_other(seed: int, kind: type[SiteRun | DamageRun]) -> Outcome:
     world, violation, healing_s = World(seed), None, 0.0
     try:
-        healing_s = (AutomaticRun if is_automatic(seed) else SiteRun)(world).go()
+        healing_s = kind(world).go()
     except Violation as error:
         violation = str(error)
     except Exception as error:  # a bug anywhere is a finding, with its seed
@@ -379,7 +386,7 @@ def _quiet_and_quick() -> Iterator[None]:
     """Silence the nodes' logs, because the trace records the faults. Collect garbage rarely: a run
     is short, and most of its objects live until its end."""
     with contextlib.ExitStack() as undo:
-        for logger in map(logging.getLogger, ("cluster", "pysyncobj")):
+        for logger in map(logging.getLogger, ("replicated_exchange.cluster", "pysyncobj")):
             undo.callback(logger.setLevel, logger.level)
             logger.setLevel(logging.CRITICAL + 1)
         undo.callback(gc.set_threshold, *gc.get_threshold())
