@@ -13,11 +13,15 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from functools import partial
-from typing import TYPE_CHECKING, Final
+from typing import Final, Protocol
 
+from replicated_exchange.cluster.applier import Applier
 from replicated_exchange.cluster.clocks.routine import heartbeat_timers
 from replicated_exchange.cluster.codec import MARK_STATE, ClientFrame, pack_commands
+from replicated_exchange.cluster.consensus.member import Consensus
+from replicated_exchange.cluster.leader.leadership import Leadership
 from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.members.identity import Introductions
 from replicated_exchange.cluster.node_status import RepairFacts
 from replicated_exchange.cluster.repair.comparison import Comparison, Verdict
 from replicated_exchange.cluster.repair.evidence import (
@@ -31,8 +35,9 @@ from replicated_exchange.cluster.repair.items import ItemRepair
 from replicated_exchange.cluster.repair.pace import RepairPace
 from replicated_exchange.cluster.repair.scrub import Scrub, Target
 from replicated_exchange.cluster.repair.wrong_events import first_wrong_event
-from replicated_exchange.cluster.replication.hash_points import COMPARED_MARK
-from replicated_exchange.cluster.replication.replica import StateMark
+from replicated_exchange.cluster.replication.hash_points import COMPARED_MARK, StateHashes
+from replicated_exchange.cluster.replication.member_view import MemberView
+from replicated_exchange.cluster.replication.replica import Replica, StateMark
 from replicated_exchange.cluster.runtime import Message, Runtime, Timer
 from replicated_exchange.cluster.snapshots.maker import snapshot_bytes
 from replicated_exchange.cluster.snapshots.node_storage import NodeStorage
@@ -49,9 +54,6 @@ from replicated_exchange.cluster.storage.day_files import DayFiles, check_file
 from replicated_exchange.cluster.storage.disk import is_full
 from replicated_exchange.cluster.storage.segment import JournalError, SegmentFile, check_segment
 
-if TYPE_CHECKING:
-    from replicated_exchange.cluster.core import NodeCore
-
 REPORTS: Final = "reports"
 """The part for wrong events that have left the node. Only an operator ends its note."""
 _RUNBOOK: Final = "'State hashes differ' in docs/operate/runbooks.md"
@@ -63,8 +65,27 @@ class StatesDiffer(JournalError):
     """No state has a majority, so no node may serve."""
 
 
+class Host(Protocol):
+    """cluster.core.NodeCore, as far as the repair needs it."""
+
+    node_id: int
+    raft: Consensus
+    replica: Replica
+    applier: Applier
+    members: MemberView
+    membership: Introductions
+    hashes: StateHashes
+    leadership: Leadership
+
+    @property
+    def is_ready(self) -> bool: ...
+    @property
+    def waits_for(self) -> str: ...
+    def set_voter(self, may_vote: bool) -> None: ...
+
+
 class _Peers:
-    def __init__(self, core: NodeCore) -> None:
+    def __init__(self, core: Host) -> None:
         self._core = core
 
     @property
@@ -87,7 +108,7 @@ class NodeRepair:
 
     def __init__(
         self,
-        core: NodeCore,
+        core: Host,
         storage: NodeStorage,
         runtime: Runtime,
         pace: RepairPace,
@@ -113,7 +134,7 @@ class NodeRepair:
         or_fail = core.raft.or_fail
         self._comparison = Comparison(
             core.node_id,
-            core.service.rules_version,
+            core.replica.service.rules_version,
             lambda: core.raft.voters,
             self._peers,
             partial(or_fail, self._judged),
@@ -174,7 +195,7 @@ class NodeRepair:
             return "No majority decides which state is right: start the voters that are down"
         if part in (JOURNAL, STATE) and self._core.waits_for:
             return f"The repair waits, because {self._core.waits_for}"
-        if part in (JOURNAL, SNAPSHOTS) and (problem := self._core.snapshots.problem):
+        if part in (JOURNAL, SNAPSHOTS) and (problem := self._core.raft.snapshots.keeper.problem):
             return f"The repair waits, because {problem}"
         paths = (each.path for files in self._day_files.get(part, ()) for each in files.damaged())
         return next(filter(None, map(self._items.remedies.get, paths)), "")
@@ -258,7 +279,7 @@ class NodeRepair:
         self._repaired(STATE)
 
     def _ending(self, part: str) -> str:
-        return f"run `exchange recovery set-aside {self._top / f'{NOTE_PREFIX}{part}'}`"
+        return f"delete the note {self._top / f'{NOTE_PREFIX}{part}'}"
 
     def _repaired(self, part: str) -> None:
         del self._notes[part]
@@ -290,7 +311,7 @@ class NodeRepair:
             elif journal.first_index <= each.highest_index < self._core.raft.applied_index:
                 is_due = True
         if is_due:
-            self._core.snapshots.take_at_once()
+            self._core.raft.snapshots.keeper.take_at_once()
 
     def _targets(self, part: str) -> Iterator[Target]:
         journal, snapshots = self._storage.journal, self._storage.snapshots
@@ -353,7 +374,9 @@ class NodeRepair:
         is_due = self._pace.compare_s and now_s - self._marked_s >= self._pace.compare_s
         if is_due and core.is_ready and not core.hashes.running:
             self._marked_s = now_s
-            core.submit(ClientFrame("", 0, 0, pack_commands([(MARK_STATE, COMPARED_MARK)])))
+            core.leadership.submit(
+                ClientFrame("", 0, 0, pack_commands([(MARK_STATE, COMPARED_MARK)]))
+            )
 
     def _hashed(self, mark: StateMark, commands: int) -> None:
         if not self._core.is_ready:

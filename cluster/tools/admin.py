@@ -53,6 +53,7 @@ Addresses: TypeAlias = dict[int, Address]
 Tls: TypeAlias = SSLContext | None
 
 TIMEOUT_S: Final = 5.0
+_RESTARTED: Final = "it stopped during the replay check: see `exchange status` and its log"
 _TRANSFER_S: Final = 3.0
 _SNAPSHOT_S: Final = 300.0
 _HASHING_S: Final = 120.0
@@ -448,9 +449,9 @@ async def check_replay(address: Address, node_id: int, *, tls: Tls = None) -> in
                 break
             await asyncio.tasks.sleep(0.05)
     except Unreachable as error:
-        raise CommonCause(f"it stopped during the replay check; see its log ({error})") from error
+        raise CommonCause(f"{_RESTARTED} ({error})") from error
     if facts["replay_check_index"] < index or facts["replay_check_problem"]:
-        raise CommonCause(facts["replay_check_problem"] or "it has restarted; see its log")
+        raise CommonCause(facts["replay_check_problem"] or _RESTARTED)
     return index
 
 

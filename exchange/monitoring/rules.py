@@ -247,6 +247,12 @@ ALERTS: Final = (
         "max by (exchange) (exchange_node_unconfirmed_losses) > 0",
     ),
     Alert(
+        "ExchangeCopyDamaged", TICKET, "0s", "a-file-is-damaged",
+        "a copy of some data is damaged, and is not yet repaired",
+        "{{ $labels.process }} has damage in its {{ $labels.part }}: see exchange status.",
+        "exchange_copy_damaged == 1",
+    ),
+    Alert(
         "ExchangeSnapshotDoesNotLoad", PAGE, "0s", "a-snapshot-does-not-load",
         "a snapshot of a node did not load, and the node has made no good one since",
         "A snapshot of {{ $labels.process }} does not load, so its journal grows.",

@@ -13,12 +13,14 @@ import signal
 import sys
 import threading
 import time
+from functools import partial
 from pathlib import Path
 from typing import Any
 
 import uvloop
 
 from replicated_exchange.cluster.codec import pack
+from replicated_exchange.cluster.node import node as node_module
 from replicated_exchange.cluster.node.node import Node
 from replicated_exchange.cluster.settings import Address, NodeSettings
 from replicated_exchange.cluster.storage import disk
@@ -124,12 +126,17 @@ def install_faults(path: Path) -> None:
     disk.RealDiskFile = FaultyFile
 
 
+def flip_a_bit(node: Node) -> None:
+    node.state.last_order_reference_number ^= 1 << 20
+
+
 async def serve(settings: NodeSettings) -> None:
     stopping = asyncio.Event()
     asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, stopping.set)
     while not stopping.is_set():  # once more after a snapshot was received
         node = Node(settings, ExchangeService, {})
         await node.start()
+        asyncio.get_running_loop().add_signal_handler(signal.SIGUSR1, flip_a_bit, node)
         ends = {asyncio.ensure_future(node.run()), asyncio.ensure_future(stopping.wait())}
         try:
             done, pending = await asyncio.wait(ends, return_when=asyncio.FIRST_COMPLETED)
@@ -147,5 +154,8 @@ if __name__ == "__main__":
     settings = node_settings(
         int(node_id), int(offset), Path(data_dir), *map(int, snapshot_after_bytes)
     )
+    if seconds := os.environ.get("TEST_REPAIR_INTERVAL_S"):
+        quick = {"compare_s": float(seconds), "scrub_rest_s": float(seconds)}
+        node_module.RepairPace = partial(node_module.RepairPace, **quick)
     install_faults(fault_path(Path(data_dir), int(node_id)))
     uvloop.run(serve(settings))

@@ -152,40 +152,6 @@ async def replaced(cluster: Cluster, node: int) -> None:
 # --- a disk ---------------------------------------------------------------------------------------
 
 
-@pytest.mark.embedded
-async def test_a_node_with_a_damaged_segment_refuses_and_is_replaced(cluster):
-    operator, load = Operator(cluster), await trading(cluster)
-    node = await follower_of(cluster, load)
-    folder = cluster.data_dir / f"node-{node}"
-    await stop(cluster, node)
-    segment = min(folder.glob("wal/*.seg"))
-    content = bytearray(segment.read_bytes())
-    content[len(content.rstrip(b"\0")) // 2] ^= 1
-    segment.write_bytes(content)
-
-    cluster.start(node)
-    assert await cluster.ended(node) != 0
-    assert quoted("and synced data follows it") in cluster.log(node)
-    assert quoted("Nothing was changed on disk. The other nodes hold the data") in cluster.log(node)
-    status = await operator.types("exchange status")
-    assert status.returncode == 0
-    assert [line.split()[:2] for line in status.stdout.splitlines()].count(
-        [str(node), quoted("down")]
-    ) == 1
-    assert (
-        quoted(f"; no answer from node {node}".replace(str(node), "2")).replace("2", str(node))
-        in (await operator.types("exchange cluster hash")).stdout
-    )
-    verified = await operator.types(f"exchange recovery verify data/node-{node}")
-    assert verified.returncode == 1
-    assert "PROBLEM" in verified.stdout
-
-    move_away(folder)
-    await replaced(cluster, node)
-    await operator.sees_everything_equal()
-    await load.finish()
-
-
 @pytest.mark.parametrize(
     ("fault", "sentence"),
     [
@@ -266,7 +232,11 @@ def set_version(path: Path) -> None:
 
 
 def newer_segment(folder: Path) -> None:
-    set_version(max(folder.glob("wal/*.seg")))
+    """With the checksum of version 1, the file would be a damaged one."""
+    set_version(path := max(folder.glob("wal/*.seg")))
+    content = bytearray(path.read_bytes())
+    content[12] ^= 1
+    path.write_bytes(content)
 
 
 def newer_snapshot(folder: Path) -> None:
@@ -321,7 +291,7 @@ def contents_of(folder: Path) -> dict[Path, bytes]:
 
 @pytest.mark.parametrize("cluster", [128 << 20], indirect=True, ids=["few snapshots"])
 @pytest.mark.embedded
-async def test_the_node_whose_state_differs_is_named_stopped_and_replaced(cluster):
+async def test_the_node_whose_state_differs_is_named_and_starts_again_on_its_journal(cluster):
     operator, load = Operator(cluster), await trading(cluster)
     odd = await follower_of(cluster, load)
     cluster.exchange.service(f"node-{odd}").service.state.last_order_reference_number += 1
@@ -331,20 +301,20 @@ async def test_the_node_whose_state_differs_is_named_stopped_and_replaced(cluste
     assert [n for n in hashes if list(hashes.values()).count(hashes[n]) == 1] == [str(odd)]
 
     sound = next(node for node in NODES if node != odd)
-    checked = await operator.types(f"{quoted('exchange cluster snapshot --check')} --node {sound}")
+    checked = await operator.types(f"exchange cluster snapshot --check --node {sound}")
     assert (checked.returncode, "its journal gives its state" in checked.stdout) == (0, True), (
         checked
     )
     assert (await operator.types(f"exchange cluster snapshot --node {odd}")).returncode == 0
     checked = await operator.types(f"exchange cluster snapshot --check --node {odd}")
     assert (checked.returncode, "stopped during the replay check" in checked.stderr) == (1, True)
-    assert await cluster.ended(odd) != 0
-    assert quoted("ReplicaDiverged") in cluster.log(odd)
-    assert quoted("state cannot be trusted") in cluster.log(odd)
-    await load.new_order_is_answered()
-
-    move_away(cluster.data_dir / f"node-{odd}")
-    await replaced(cluster, odd)
+    await until(lambda: "the damaged state is repaired" in cluster.log(odd), "it is repaired")
+    assert "but a replay of its journal gave" in cluster.log(odd)
+    # The number of the next order was wrong, so the node's readers got other events.
+    await operator.sees("exchange status", 0, f"node {odd}: {quoted('damaged reports')}")
+    (cluster.data_dir / f"node-{odd}" / "damage-reports").unlink()
+    await asyncio.sleep(3)
+    assert "damaged" not in await operator.sees("exchange status", 0)
     await operator.sees_everything_equal()
     await load.finish()
 

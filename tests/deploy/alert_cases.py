@@ -249,6 +249,8 @@ CASES = (
          {5: "SnapshotsFail"}),
     Case("a snapshot does not load", of("node-2", {"node_snapshot_unloadable": from_5m(0, 1)}),
          {4: "", 5: "SnapshotDoesNotLoad"}),
+    Case("a copy is damaged", of("node-2", {'copy_damaged{part="events"}': from_5m(0, 1)}),
+         {4: "", 5: "CopyDamaged"}),
     Case("a replay check fails", of("node-2", {"node_replay_check_failures_total": from_5m(0, 1)}),
          {5: "SnapshotsFail"}),
     Case("a signer waits", of("node-2", {"node_signer_waits": from_5m(0, 1)}), {10: "SignerWaits"}),

@@ -10,7 +10,7 @@ from keeper_lab import FOLDERS, LENGTH, STORY, Lab
 
 from replicated_exchange.cluster.machine.forks import ChildFailed
 from replicated_exchange.cluster.snapshots.node_storage import NodeFolders
-from replicated_exchange.cluster.snapshots.replay_check import ReplayCheck, ReplicaDiverged
+from replicated_exchange.cluster.snapshots.replay_check import ReplayCheck
 from replicated_exchange.cluster.snapshots.replay_process import ReplayProcess, replay
 from replicated_exchange.cluster.storage.journal import Journal
 from replicated_exchange.exchange.service.replicated import ExchangeService
@@ -28,7 +28,7 @@ class CheckedLab(Lab):
             interval_s=interval_s,
             position=lambda: self.applied_index,
             turns=self.turns,
-            on_fatal=self.fatal.append,
+            on_diverged=self.fatal.append,
         )
         self.check.start()
 
@@ -73,11 +73,9 @@ def test_a_node_that_differs_stops_and_restarts_sound(earlier_snapshots, is_in_s
         lab.take_snapshot()
     index = lab.check.begin()
     lab.runtime.run_jobs()
-    (error,) = lab.fatal
-    assert isinstance(error, ReplicaDiverged)
-    assert f"at entry {index} (event " in str(error)
-    assert f"a replay of its journal gives {STORY.hashes[index]}" in str(error)
-    assert "keep its folder for analysis and follow the runbook" in str(error)
+    (finding,) = lab.fatal
+    assert f"at entry {index} (event " in finding
+    assert f"a replay of its journal gave {STORY.hashes[index]}" in finding
     lab.storage.close()
     again = Lab(lab.disk)
     again.grow(LENGTH)

@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from replicated_exchange.harness.simulation.campaign import run_campaign
+from replicated_exchange.harness.simulation.damage import PLOTS, damage_seeds
 from replicated_exchange.harness.simulation.fault_scenarios import SCENARIOS, TWO_CLOCKS
 from replicated_exchange.harness.simulation.faults import FAULT_KINDS
 from replicated_exchange.harness.simulation.mistakes import MISTAKES
@@ -17,6 +18,7 @@ from replicated_exchange.harness.simulation.mutations import (
     EPOCHS,
     MUTATIONS,
     OBSERVERS,
+    REPAIRS,
     SITES,
     UPGRADES,
     Mutation,
@@ -63,6 +65,13 @@ NOTICED_BY = {
     "O3": 2264,
     "O4": 24,
     "O5": 864,
+    "R1": 4163,
+    "R2": 4183,
+    "R3": 4363,
+    "R4": 4143,
+    "R5": 4223,
+    "R6": 4263,
+    "files are read in the background": 4003,
     "copies": 143,
     "A1 cap": 716,
     "A12": 15,
@@ -207,6 +216,14 @@ def test_many_seeds_that_change_their_nodes(quarter: int):
     campaign_of(range(14, 40_000, 40)[quarter::4])
 
 
+@pytest.mark.parametrize("count", [24, pytest.param(300, marks=pytest.mark.long)])
+def test_damage_is_repaired_without_an_operator_or_reported(count: int):
+    work = campaign_of(damage_seeds(count))["work"]
+    assert {work[f"plot: {name}"] for name in PLOTS} == {count // len(PLOTS)}
+    for what in ("files damaged", "logs set aside", "states outvoted"):
+        assert work[what] > count / 6, work
+
+
 def test_a_seed_gives_the_same_run_in_every_process():
     code = (
         "from replicated_exchange.harness.simulation.run import run_seed\n"
@@ -246,6 +263,7 @@ def test_a_seed_gives_the_same_run_after_others():
 def test_a_rule_that_is_taken_out_is_noticed(mutation: Mutation):
     others = CHANGING_SEEDS if mutation in EPOCHS else MUTATION_SEEDS
     others = OBSERVER_SEEDS if mutation in OBSERVERS else others
+    others = damage_seeds(60) if mutation in REPAIRS else others
     others = filter(has_upgrade, range(5_000)) if mutation in UPGRADES else others
     seeds = [NOTICED_BY.get(mutation.rule, 1), *others]
     seed = next((seed for seed in seeds if notice(mutation, seed)), None)
