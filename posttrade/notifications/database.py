@@ -18,6 +18,11 @@ from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.machine.folders import make_folder
 from replicated_exchange.cluster.reader import Position
 from replicated_exchange.cluster.server.small_files import PRIVATE
+from replicated_exchange.cluster.storage.checkpoints import (
+    NO_CHECKPOINTS,
+    checkpointing,
+    truncate_log,
+)
 from replicated_exchange.cluster.storage.database import (
     NewerFormat,
     is_damage,
@@ -27,6 +32,8 @@ from replicated_exchange.cluster.storage.database import (
 )
 from replicated_exchange.posttrade.consumer import Unavailable
 
+_CHECKPOINT_PAGES: Final = 1_000
+_READERS_WAIT_MS: Final = 10_000
 MIGRATIONS: Final = (
     """
 CREATE TABLE state (
@@ -210,6 +217,8 @@ class Database:
             with db:
                 db.execute("BEGIN IMMEDIATE")
                 yield db
+                with checkpointing(db, self._path.parent, _CHECKPOINT_PAGES):
+                    db.commit()
 
     @contextmanager
     def reading(self) -> Iterator[sqlite3.Connection]:
@@ -237,7 +246,7 @@ class Database:
         """Remove the copies of deleted rows from the write-ahead log. False: a reader has prevented
         that. Raises Unavailable."""
         with self._opened() as db:
-            return not db.execute("PRAGMA wal_checkpoint(TRUNCATE)").fetchone()[0]
+            return truncate_log(db, self._path.parent, _READERS_WAIT_MS)
 
     def close(self) -> None:
         self._thread.shutdown()
@@ -260,6 +269,7 @@ class Database:
         db = open_database(self._path, MIGRATIONS)
         os.chmod(self._path, PRIVATE)
         db.row_factory = sqlite3.Row
+        db.execute(f"PRAGMA {NO_CHECKPOINTS}")  # commands write beside the process
         db.execute("PRAGMA foreign_keys = ON")
         db.execute("PRAGMA secure_delete = ON")
         with db:

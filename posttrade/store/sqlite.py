@@ -17,6 +17,11 @@ from typing import Final
 
 from replicated_exchange import native
 from replicated_exchange.cluster.machine.folders import make_folder
+from replicated_exchange.cluster.storage.checkpoints import (
+    NO_CHECKPOINTS,
+    checkpointing,
+    truncate_log,
+)
 from replicated_exchange.cluster.storage.database import statement_remedy, use_steps, usual_syncing
 from replicated_exchange.posttrade.consumer import Unavailable
 from replicated_exchange.posttrade.store.database import Database, Location, Parameters, Row
@@ -39,11 +44,13 @@ _OF_A_NEW_FILE: Final = ("page_size = 8192", f"auto_vacuum = {_INCREMENTAL}")
 _WRITER_SETTINGS: Final = (
     "journal_mode = WAL",
     "cache_size = -65536",  # KiB
-    "wal_autocheckpoint = 8192",  # pages
+    NO_CHECKPOINTS,
     f"journal_size_limit = {128 << 20}",
 )
-_WITHOUT_STEPS: Final = "wal_autocheckpoint = 512"
+_CHECKPOINT_PAGES: Final = 8_192
+_PAGES_WITHOUT_STEPS: Final = 512
 """The journals of the nodes then wait for a whole checkpoint."""
+_READERS_WAIT_MS: Final = 200
 _LARGE: Final = (*(table.name for table in TABLES if table.is_daily), ROUTES.name)
 _STATISTICS_OF_DAYS: Final = "10000000 100000 100"
 """The rows of an index, and those with the same values in its first columns."""
@@ -94,8 +101,10 @@ class Sqlite(Database):
 
     def __init__(self, location: Location, *, writes: bool) -> None:
         self.location, self._writes = location, writes
+        self.checkpoint_pages = 0
         if writes:
             make_folder(location.path.parent)
+            self.checkpoint_pages = _CHECKPOINT_PAGES if use_steps() else _PAGES_WITHOUT_STEPS
         address = f"{location.path.absolute().as_uri()}?mode={'rwc' if writes else 'ro'}"
         with self._failures():
             self._db, self._takes_packed_rows = _connect(address, writes=writes)
@@ -105,8 +114,6 @@ class Sqlite(Database):
                     settings = usual_syncing(), *_OF_A_NEW_FILE * is_new, *_WRITER_SETTINGS
                     for setting in settings * writes:
                         self._db.execute(f"PRAGMA {setting}")
-                    if writes and not use_steps():
-                        self._db.execute(f"PRAGMA {_WITHOUT_STEPS}")
             except sqlite3.Error, OSError:
                 self._db.close()
                 raise
@@ -141,7 +148,17 @@ class Sqlite(Database):
         self.execute("BEGIN IMMEDIATE" if self._writes else "BEGIN")
 
     def commit(self) -> None:
-        self.execute("COMMIT")
+        with self._committing():
+            self._db.execute("COMMIT")
+
+    @contextmanager
+    def _committing(self) -> Iterator[None]:
+        with self._failures():
+            if not self._writes:
+                yield
+                return
+            with checkpointing(self._db, self.location.path.parent, self.checkpoint_pages):
+                yield
 
     def insert(self, table: Table, rows: Iterable[Row]) -> None:
         width = len(table.columns)
@@ -206,13 +223,14 @@ class Sqlite(Database):
         while self._pragma("auto_vacuum") == _INCREMENTAL and self._pragma("freelist_count"):
             self._script(f"PRAGMA incremental_vacuum({_PAGES_PER_STEP})")
             yield
-        self._script("PRAGMA busy_timeout = 200; PRAGMA wal_checkpoint(TRUNCATE)")
+        with self._failures():
+            truncate_log(self._db, self.location.path.parent, _READERS_WAIT_MS)
 
     def _pragma(self, name: str) -> int:
         return sum(value for (value,) in self.rows(f"PRAGMA {name}"))
 
     def _script(self, statements: str) -> None:
-        with self._failures():
+        with self._committing():
             self._db.executescript(statements)
 
     def advise_planner(self) -> None:

@@ -57,7 +57,7 @@ def test_a_file_that_grows_and_shrinks_has_the_same_bytes(tmp_path):
 def test_the_store_has_small_checkpoints_only_without_steps(in_sqlite, monkeypatch, has_steps):
     monkeypatch.setattr(native.core, "step_sqlite", lambda *_: has_steps)
     with closing(sqlite.Sqlite(in_sqlite(), writes=True)) as db:
-        size = db.one("PRAGMA wal_autocheckpoint")[0] * db.one("PRAGMA page_size")[0]
+        size = db.checkpoint_pages * db.one("PRAGMA page_size")[0]
     assert (size > 4 << 20) == has_steps
 
 
