@@ -130,12 +130,29 @@ _FIX: Final = ("gateway-fix*", "gateway-drop-copy*")
 _OUCH: Final = "gateway-ouch-*/sessions"
 _JOURNAL: Final = "gateway-web-*/events.db"
 _CANDLES: Final = "marketdata*/candles-*.sqlite3"
-_NOTIFICATIONS: Final = "notifications/notifications.db"
-_SHORT_CODES: Final = "short-codes/short-codes.db"
-_HISTORY: Final = "history/days.db"
-_ALERTS: Final = "surveillance/alerts.db"
+NOTIFICATIONS_FILE: Final = "notifications/notifications.db"
+SHORT_CODES_FILE: Final = "short-codes/short-codes.db"
+HISTORY_FILE: Final = "history/days.db"
+ALERTS_FILE: Final = "surveillance/alerts.db"
 _RECORDS: Final = Restore.REPLACED, Rescue.KEPT, Reset.SET_ASIDE
 """After a rescue, the writers of these files undo the lost events themselves."""
+_REPAIRED: Final = ("store", "history", "surveillance")
+_WITH_DATABASES: Final = (
+    "gateway-web-*",
+    "marketdata*",
+    "notifications",
+    "short-codes",
+    *_REPAIRED,
+)
+DATABASE_DAMAGE: Final = Kind(
+    "the note of a damaged database",
+    (
+        *(f"{each}/*damage-*" for each in _WITH_DATABASES),
+        f"{_JOURNAL}.damaged",
+        f"{_CANDLES}.damaged",
+    ),
+    *_TRANSIENT,
+)
 
 KINDS: Final = (
     Kind(
@@ -297,13 +314,13 @@ KINDS: Final = (
     ),
     Kind(
         "webhooks, mail addresses and price alerts",
-        (_NOTIFICATIONS,),
+        (NOTIFICATIONS_FILE,),
         Format.NOTIFICATIONS,
         *(Backup.DATABASE_BEFORE, Restore.FROM_BACKUP, Rescue.KEPT, Reset.SET_ASIDE),
     ),
     Kind(
         "the identities behind short codes",
-        (_SHORT_CODES,),
+        (SHORT_CODES_FILE,),
         Format.SHORT_CODES,
         *(Backup.DATABASE_BEFORE, Restore.FROM_BACKUP, Rescue.KEPT, Reset.SET_ASIDE),
     ),
@@ -324,13 +341,16 @@ KINDS: Final = (
     Kind("unfinished personal data", ("personal-*/*.tmp",), *_OF_MACHINE),
     Kind(
         "the latest transactions of a database",
-        (f"{_JOURNAL}-*", f"{_CANDLES}-*", f"{_NOTIFICATIONS}-*", f"{_SHORT_CODES}-*"),
+        (f"{_JOURNAL}-*", f"{_CANDLES}-*", f"{NOTIFICATIONS_FILE}-*", f"{SHORT_CODES_FILE}-*"),
         Format.UNCHECKED,
         *(Backup.WITH_DATABASE, Restore.ABSENT, Rescue.KEPT, Reset.SET_ASIDE),
     ),
+    DATABASE_DAMAGE,
     Kind(
-        "the mark of a damaged database",
-        (f"{_JOURNAL}.damaged", f"{_CANDLES}.damaged"),
+        "the last damaged database, and the work of a repair",
+        tuple(
+            f"{top}/{name}" for top in _REPAIRED for name in ("damaged/**", "repair/**", "*.tmp")
+        ),
         *_TRANSIENT,
     ),
     Kind(
@@ -341,19 +361,19 @@ KINDS: Final = (
     ),
     Kind(
         "historical market data",
-        (_HISTORY,),
+        (HISTORY_FILE,),
         Format.HISTORY,
         *(Backup.DATABASE_BEFORE, *_RECORDS),
     ),
     Kind(
         "the alerts and checkpoints of surveillance",
-        (_ALERTS,),
+        (ALERTS_FILE,),
         Format.ALERTS,
         *(Backup.DATABASE_BEFORE, *_RECORDS),
     ),
     Kind(
         "the latest transactions of these three",
-        (f"{STORE_FILE}-*", f"{_HISTORY}-*", f"{_ALERTS}-*"),
+        (f"{STORE_FILE}-*", f"{HISTORY_FILE}-*", f"{ALERTS_FILE}-*"),
         Format.UNCHECKED,
         *(Backup.WITH_DATABASE, *_RECORDS),
     ),

@@ -1,5 +1,5 @@
-"""Reads the SQLite files of store, history and surveillance for `exchange recovery verify` and for
-backups.
+"""Reads the SQLite files of store, history and surveillance for `exchange recovery verify`, for
+backups and for repairs.
 
 Each function raises sqlite3.Error, with sqlite3.DatabaseError itself for damage.
 """
@@ -41,6 +41,24 @@ def store_span(db: sqlite3.Connection) -> Span:
                 )
             cursors.append(rows[0][1])
     return Span(min(filter(None, cursors), default=0), max(cursors))
+
+
+class Lacks(NamedTuple):
+    """A store with its ledger lacks so many `skipped` events, and those before `start`."""
+
+    skipped: int
+    start: int
+
+
+def store_lacks(db: sqlite3.Connection) -> Lacks:
+    """The start is that of the ledger, which the removal of old days does not move."""
+    skipped = start = 0
+    if _has_table(db, store.GAPS.name):
+        query = "SELECT coalesce(sum(event_seq - first_event_seq + 1), 0) FROM gaps"
+        (skipped,) = db.execute(query).fetchone()
+    if _has_table(db, ledger.POSITION.name):
+        (start,) = db.execute(f"SELECT first_event_seq FROM {ledger.POSITION.name}").fetchone()
+    return Lacks(skipped, start)
 
 
 def check_store(db: sqlite3.Connection) -> int:

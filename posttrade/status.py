@@ -51,6 +51,10 @@ class PartFacts(TypedDict, total=False):
     parts: int
     days: int
 
+    # The repair of the databases
+    damage: list[str]
+    """A warning for each file that has a note of damage."""
+
     # Clearing
     fails: int
     debtors: int

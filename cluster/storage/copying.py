@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import hashlib
 import sqlite3
+from collections.abc import Callable
 from contextlib import closing
 from pathlib import Path
 from typing import Final, NamedTuple
@@ -52,9 +53,17 @@ def describe_file(path: Path) -> Copied:
         return Copied(path.stat().st_size, hashlib.file_digest(file, "sha256").hexdigest())
 
 
-def copy_database(disk: Disk, source: Path, target: Path, *, is_frozen: bool = False) -> None:
+def copy_database(
+    disk: Disk,
+    source: Path,
+    target: Path,
+    *,
+    is_frozen: bool = False,
+    on_step: Callable[[], object] = bool,
+) -> None:
     """Copy a SQLite file as of one transaction, while it is written, and sync the copy.
-    `is_frozen` is as in `open_to_read`. Raises sqlite3.Error and OSError.
+    `is_frozen` is as in `open_to_read`. `on_step` may end the work with an exception. Raises
+    sqlite3.Error and OSError.
 
     SQLite starts its backup again after each write of another connection, so it might never end. A
     read transaction around it hides those writes, and does not hold up the writer.
@@ -65,7 +74,12 @@ def copy_database(disk: Disk, source: Path, target: Path, *, is_frozen: bool = F
         closing(disk.create(target)) as file,
     ):
         with closing(sqlite3.connect(target)) as writer:
+
+            def step(*_: int) -> None:
+                file.write_back(0, 0)
+                on_step()
+
             writer.execute("PRAGMA journal_mode = OFF")
             writer.execute("PRAGMA synchronous = OFF")
-            reader.backup(writer, pages=_PIECE_PAGES, progress=lambda *_: file.write_back(0, 0))
+            reader.backup(writer, pages=_PIECE_PAGES, progress=step)
         file.sync_data()

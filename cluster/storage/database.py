@@ -3,8 +3,8 @@
 A store keeps its rows and its position in the log in one transaction. After any crash it therefore
 has exactly the rows up to its position, and reads the rest from the nodes again.
 
-A start checks no page that it does not need. Damage that is found later is recorded in a file
-beside the database, so that a restart does not make the process ready again.
+A start checks no page that it does not need. Damage that is found later gets a note beside
+the database (damage.py), so that a restart does not make the process ready again.
 """
 
 from __future__ import annotations
@@ -14,6 +14,7 @@ import asyncio
 import contextlib
 import os
 import sqlite3
+import zlib
 from collections.abc import Callable, Hashable, Iterable, Iterator, Sequence
 from concurrent.futures import Future
 from functools import lru_cache
@@ -28,7 +29,13 @@ from replicated_exchange.cluster.machine import disk_steps, system, versions
 from replicated_exchange.cluster.machine.waits import wait_at_most
 from replicated_exchange.cluster.server.disk_reserve import RESERVE
 from replicated_exchange.cluster.server.failures import report_failure
-from replicated_exchange.cluster.server.small_files import write_file
+from replicated_exchange.cluster.storage.damage import (
+    Damage,
+    clear_damage,
+    note_damage,
+    noted_damage,
+)
+from replicated_exchange.cluster.storage.disk import RealDisk
 from replicated_exchange.cluster.storage.segment import JournalError
 
 UNWRITTEN_ROWS_MAX: Final = 200_000
@@ -45,6 +52,11 @@ _EMPTY: Final = (
     "process, keep its folder with `exchange recovery set-aside`, and run `exchange restore BACKUP "
     "--process %s`"
 )
+_PARTS: Final = {"days": "history", "alerts": "surveillance", "events": "web-journal"}
+"""By the name of the file, if that is not the name of the part."""
+_REPLACEABLE: Final = ("store", "history", "surveillance")
+"""The parts that the post-trade process repairs by itself."""
+_DISK: Final = RealDisk()
 
 Migration: TypeAlias = str | Callable[[sqlite3.Connection], None]
 """Statements that are separated by semicolons, or a function that does not commit."""
@@ -61,14 +73,15 @@ class NewerFormat(sqlite3.DatabaseError):
 class DamagedDatabase(OSError, JournalError):
     """The file must not be used any more. The text names it and gives the remedy."""
 
-    def __init__(self, path: Path, finding: str) -> None:
-        super().__init__(
-            f"{path} is damaged ({finding}). Stop this process, and run `exchange recovery "
-            f"set-aside {path.parent.name}`. To get its older records back, run `exchange restore "
-            f"BACKUP --process {path.parent.name}`. Then start the process: it reads what the "
-            "nodes still keep"
-        )
-        self.finding = finding
+    def __init__(self, path: Path, damage: Damage) -> None:
+        remedy = damage.remedy or "The post-trade process replaces it by itself: try again later"
+        super().__init__(f"{path} is damaged ({damage.cause}). {remedy}")
+        self._path, self._damage = path, damage
+        self.finding = damage.cause
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        """A helper process sends its errors as pickles."""
+        return type(self), (self._path, self._damage)
 
 
 def is_damage(error: BaseException) -> bool:
@@ -89,24 +102,64 @@ def statement_remedy(error: BaseException) -> str:
     )
 
 
+def part_of(path: Path) -> str:
+    """The name of a database in its note and in the gauge exchange_copy_damaged."""
+    return _PARTS.get(path.stem, path.stem)
+
+
+def _damage(path: Path, finding: str) -> Damage:
+    remedy = (
+        f"Stop its process, and run `exchange recovery set-aside {path.parent}`. To get its older "
+        f"records back, run `exchange restore BACKUP --process {path.parent.name}`. Then start "
+        "the process: it reads what the nodes still keep"
+    )
+    return Damage(part_of(path), finding, "" if part_of(path) in _REPLACEABLE else remedy)
+
+
+def damage_of(path: Path) -> Damage | None:
+    """The note of a database, or the mark that release 0.5 has left."""
+    with contextlib.suppress(OSError):
+        return _damage(path, _mark_of(path).read_text(errors="replace"))
+    return noted_damage(_DISK, path.parent).get(part_of(path))
+
+
+def mark_damaged(path: Path, finding: object) -> DamagedDatabase:
+    """Leave a note beside a database that is in use, unless it has one. Return the error."""
+    if (damage := damage_of(path)) is None:
+        # The rest of such a message has the content of a row.
+        damage = _damage(path, str(finding).partition(" with text ")[0])
+        with contextlib.suppress(OSError):  # the disk may be failing
+            note_damage(_DISK, path.parent, damage)
+    return DamagedDatabase(path, damage)
+
+
+def inode_of(path: Path) -> int | None:
+    """It changes when a repair replaces the file."""
+    try:
+        return path.stat().st_ino
+    except OSError:
+        return None
+
+
 @contextlib.contextmanager
 def noting_damage(path: Path) -> Iterator[None]:
-    """Turn an error that shows damage into DamagedDatabase, and mark the file."""
+    """Turn an error that shows damage into DamagedDatabase, and leave a note, unless the file has
+    been replaced meanwhile."""
+    inode = inode_of(path)
     try:
         yield
-    except sqlite3.DatabaseError as error:
-        if not is_damage(error):
+    except (sqlite3.DatabaseError, zlib.error) as error:
+        if not (is_damage(error) or isinstance(error, zlib.error)):
             raise
-        finding = str(error).partition(" with text ")[0]
-        with contextlib.suppress(OSError):  # the disk may be failing
-            write_file(_mark_of(path), finding.encode())
-        raise DamagedDatabase(path, finding) from error
+        if inode_of(path) != inode:
+            raise DamagedDatabase(path, _damage(path, "it was replaced meanwhile")) from error
+        raise mark_damaged(path, error) from error
 
 
 def check_not_marked(path: Path) -> None:
-    """Raise DamagedDatabase if a process has found this file damaged."""
-    with contextlib.suppress(FileNotFoundError):
-        raise DamagedDatabase(path, _mark_of(path).read_text(errors="replace"))
+    """Raise DamagedDatabase if any program has found this file damaged."""
+    if (damage := damage_of(path)) is not None:
+        raise DamagedDatabase(path, damage)
 
 
 def stop_process(error: DamagedDatabase) -> None:
@@ -145,6 +198,7 @@ def open_database(path: Path, migrations: Sequence[Migration] = ()) -> sqlite3.C
     """
     if not path.exists():
         _mark_of(path).unlink(missing_ok=True)
+        clear_damage(_DISK, path.parent, part_of(path))
     elif migrations and not path.stat().st_size:
         logger.warning(_EMPTY, path, path.parent.name)
     check_not_marked(path)

@@ -48,6 +48,7 @@ from replicated_exchange.exchange.records.posttrade_status import (
     post_trade_status,
 )
 from replicated_exchange.exchange.status.bug_status import bug_warnings, internal_errors
+from replicated_exchange.exchange.status.database_damage import damage_warnings
 from replicated_exchange.exchange.status.failed_nodes import IF_ALL_STOP, failure_lines
 from replicated_exchange.exchange.status.pair_status import pair_lines, pair_statuses
 from replicated_exchange.exchange.status.relay_status import relay_statuses
@@ -242,6 +243,7 @@ def _examine(config: Config) -> tuple[_Facts, tuple[Table, *tuple[str, ...]], in
             oldest = min(node.get("first_event_seq", 0) for node in answering)
             lines += only_copy(facts["posttrade"], oldest)
         lines += late_parts(parts, max((node["uptime_s"] for node in answering), default=0))
+    lines += system.run(damage_warnings(config))
     facts["signers"] = system.run(signer_lags(config, signers))
     lines += signer_lines(facts["signers"], answering, config.audit.checkpoint_s)
     here = config.sites.here

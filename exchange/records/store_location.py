@@ -15,7 +15,7 @@ def store_location(config: Config, fence: Fence | None = None) -> Location:
     """The argument of posttrade.store.connect.read_store."""
     path, store = config.records_dir / "store" / "store.db", config.store
     own = configured_exchange(config), fence, config.partition, len(config.partitions)
-    return Location(path, store.postgres, store.password_file, *own)
+    return Location(path, store.postgres, store.password_file, *own, is_in_use=True)
 
 
 def alerts_path(config: Config) -> Path:

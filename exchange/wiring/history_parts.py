@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable
 from functools import partial
+from pathlib import Path
 
 from replicated_exchange.cluster.errors import ClientRefused, NoQuorum, Unreachable
 from replicated_exchange.cluster.reader import EventReader
@@ -23,12 +24,13 @@ _FOLDER = "history"
 _PATIENCE_S = 2.0
 
 
-def history_writer(config: Config) -> HistoryWriter:
+def history_writer(config: Config, folder: Path | None = None) -> HistoryWriter:
     def new_recorder(state: bytes) -> Recorder:
         return Recorder(config.trading_day.time_zone, ItchFeed(), new_orders(), state)
 
     keys = config.history
-    return HistoryWriter(config.records_dir / _FOLDER, new_recorder, keys.kept_days, keys.max_bytes)
+    folder = folder or config.records_dir / _FOLDER
+    return HistoryWriter(folder, new_recorder, keys.kept_days, keys.max_bytes)
 
 
 def history_parts(

@@ -4,15 +4,17 @@ from __future__ import annotations
 
 import asyncio
 import re
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from contextlib import aclosing
 from dataclasses import replace
 from functools import partial
+from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple
 
 from replicated_exchange.cluster.errors import ClientRefused, NoQuorum, Unreachable
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.members.access import Names, names_in
+from replicated_exchange.cluster.monitoring.database_damage import DamageGauge
 from replicated_exchange.cluster.reader import EventReader, Position
 from replicated_exchange.cluster.retention.client import NodeFailure
 from replicated_exchange.cluster.server.http_library import web
@@ -27,11 +29,13 @@ from replicated_exchange.exchange.records.store_location import (
     store_location,
     store_zone,
 )
+from replicated_exchange.exchange.wiring.posttrade_repair import repairer
 from replicated_exchange.gateway.http.tokens import Tokens, read_or_make_key
 from replicated_exchange.posttrade.business_metrics import BusinessCounter
 from replicated_exchange.posttrade.consumer import GATHER_S, Consumer, EventSource, Unavailable
 from replicated_exchange.posttrade.consumer_process import ConsumerProcess, has_cores
 from replicated_exchange.posttrade.fence import Fence
+from replicated_exchange.posttrade.file_transfer import COPIES_PATH
 from replicated_exchange.posttrade.follower import ConsumerRunner
 from replicated_exchange.posttrade.gateway_port import (
     Caller,
@@ -42,6 +46,7 @@ from replicated_exchange.posttrade.gateway_port import (
 )
 from replicated_exchange.posttrade.gateway_roles import GatewayRoles
 from replicated_exchange.posttrade.lag_reports import LagReporter
+from replicated_exchange.posttrade.repair import Repairer
 from replicated_exchange.posttrade.reports.entries import NEVER_SEQ
 from replicated_exchange.posttrade.reports.routes import OfAllStores, ReportRoutes
 from replicated_exchange.posttrade.restore_confirmation import Takeover
@@ -53,6 +58,7 @@ from replicated_exchange.posttrade.retention_holds import (
 )
 from replicated_exchange.posttrade.server import ConsumerTask, PostTradeServer
 from replicated_exchange.posttrade.skip_gap import gap_routes
+from replicated_exchange.posttrade.store.database import Location
 from replicated_exchange.posttrade.store.source import LateOpening, StoreSource
 from replicated_exchange.posttrade.store.writer import StoreWriter
 from replicated_exchange.posttrade.store_upkeep import Caretaker
@@ -91,7 +97,7 @@ def server(config: Config, process: Process, holder: Holder | None = None) -> Po
         connect = partial(Nodes(config, process).client, from_event_seq=0)
         submit = holder.submit if holder else partial(submit_once, connect)
         ledger = ledger_writer(config, takeover, fence)
-        make_store = _store_factory(config, takeover, fence)
+        make_store = _store_factory(config, takeover, store_location(config, fence))
         store = make_store()
         extent = _reader(config, process, store).extent
         opening = LateOpening(partial(_restate, config, process, "nothing was stored"))
@@ -151,9 +157,37 @@ def server(config: Config, process: Process, holder: Holder | None = None) -> Po
     runners += (each for each in parts if isinstance(each, ConsumerRunner))
     restate = partial(_restate, config, process, "nothing was skipped")
     for_web += gap_routes(runners, partial(_next_kept, config, process), restate)
+    parts.append(repair := repair_part(config, process, runners, partial(_reader, config, process)))
+    for_web += repair.routes()
     bind, names = config.bind_of(process, "posttrade"), settings.http_names(config)
     port = gateway_port(config, process, for_web)
-    return PostTradeServer(bind, names, parts, for_operators, port, counters, takeover)
+    collectors = [*counters, DamageGauge(repair.paths)]
+    return PostTradeServer(bind, names, parts, for_operators, port, collectors, takeover)
+
+
+def repair_part(
+    config: Config,
+    process: Process,
+    runners: Sequence[ConsumerRunner],
+    reader_of: Callable[[Consumer], EventReader],
+) -> Repairer:
+    """The part that repairs the files of these runners."""
+
+    def elsewhere(path: Path) -> Location:
+        return store_location(config)._replace(path=path, is_in_use=False)
+
+    def history(path: Path) -> Consumer:
+        from replicated_exchange.exchange.wiring.history_parts import history_writer  # noqa: PLC0415
+
+        return history_writer(config, path.parent)
+
+    new_writers: dict[str, Callable[[Path], Consumer]] = {
+        "store": lambda path: _store_factory(config, None, elsewhere(path))(),
+        "clearing": lambda path: _ledger_writer(config, None, elsewhere(path)),
+        "surveillance": lambda path: _alerts_factory(config, path)(),
+        "history": history,
+    }
+    return repairer(config, process, runners, new_writers, reader_of)
 
 
 def _of_all_stores(config: Config, process: Process) -> OfAllStores | None:
@@ -223,18 +257,18 @@ def _helper(make: Callable[[], Consumer]) -> ConsumerProcess | None:
 
 
 def alert_writer(config: Config) -> AlertWriter:
-    return _alerts_factory(config)()
+    return _alerts_factory(config, alerts_path(config))()
 
 
-def _alerts_factory(config: Config) -> Callable[[], AlertWriter]:
+def _alerts_factory(config: Config, path: Path) -> Callable[[], AlertWriter]:
     from replicated_exchange.posttrade.surveillance.writer import AlertWriter  # noqa: PLC0415
 
     firms = {each.account: each.firm for each in config.accounts}
-    return partial(AlertWriter, alerts_path(config), firms)
+    return partial(AlertWriter, path, firms)
 
 
 def _surveillance(config: Config, process: Process) -> tuple[ConsumerRunner, AlertWriter]:
-    make = _alerts_factory(config)
+    make = _alerts_factory(config, alerts_path(config))
     writer = make()
     events, nodes = event_source(config, process, writer), _reader(config, process, writer)
     return ConsumerRunner(writer, StoreSource(events, nodes, writer), _helper(make)), writer
@@ -262,8 +296,8 @@ def gateway_port(config: Config, process: Process, routes: list[PortRoute]) -> G
         roles = GatewayRoles(reader.ask, gateways) if config.tls.roles else None
         is_operator = partial(_is_operator, config, process)
         names = re.compile(re.escape(client_name(home.web.gateway_id)) + r"-\d{1,4}")
-        of_home = partial(_is_reading_of_home, config, process) if config.partition else None
-        admission = Certificates(server_context(tls), names, is_operator, roles, of_home)
+        may_read = partial(_may_read, config, process)
+        admission = Certificates(server_context(tls), names, is_operator, roles, may_read)
     else:
         key = read_or_make_key(config.data_dir / settings.WEB_LOGINS_KEY)
         admission = Tokens(key).post_trade_key
@@ -271,14 +305,18 @@ def gateway_port(config: Config, process: Process, routes: list[PortRoute]) -> G
     return GatewayPort(bind, settings.http_names(config), admission, routes)
 
 
-async def _is_reading_of_home(
-    config: Config, process: Process, certificate: Names, path: str
-) -> bool:
-    """Home's post-trade process reads the stores for statements, and the alerts for officers."""
+async def _may_read(config: Config, process: Process, certificate: Names, path: str) -> bool:
+    """Home's post-trade process reads the stores for statements, and the alerts for officers. The
+    other process of a pair fetches copies."""
     from replicated_exchange.posttrade.reports.remote import ALERTS_PATH, PATH  # noqa: PLC0415
 
-    name = client_name((config.whole or config).process(POST_TRADE).client_id)
-    if name not in certificate or not path.startswith((PATH, ALERTS_PATH)):
+    if path.startswith(COPIES_PATH):
+        name = client_name(process.client_id)
+    elif config.partition and path.startswith((PATH, ALERTS_PATH)):
+        name = client_name((config.whole or config).process(POST_TRADE).client_id)
+    else:
+        return False
+    if name not in certificate:
         return False
     return await _is_operator(config, process, Names([name]), "recorders")
 
@@ -320,22 +358,26 @@ def _reader(config: Config, process: Process, consumer: Consumer) -> EventReader
 def store_writer(
     config: Config, takeover: Takeover | None = None, fence: Fence | None = None
 ) -> StoreWriter:
-    return _store_factory(config, takeover, fence)()
+    return _store_factory(config, takeover, store_location(config, fence))()
 
 
 def _store_factory(
-    config: Config, takeover: Takeover | None, fence: Fence | None
+    config: Config, takeover: Takeover | None, location: Location
 ) -> Callable[[], StoreWriter]:
     firms = {each.account: each.firm for each in config.accounts}
-    return partial(StoreWriter, store_location(config, fence), store_zone(config), firms, takeover)
+    return partial(StoreWriter, location, store_zone(config), firms, takeover)
 
 
 def ledger_writer(config: Config, takeover: Takeover, fence: Fence | None = None) -> LedgerWriter:
+    return _ledger_writer(config, takeover, store_location(config, fence))
+
+
+def _ledger_writer(config: Config, takeover: Takeover | None, location: Location) -> LedgerWriter:
     from replicated_exchange.posttrade.clearing.state import ClearingMember  # noqa: PLC0415
     from replicated_exchange.posttrade.ledger.writer import LedgerWriter  # noqa: PLC0415
 
     members = [ClearingMember(each.account, each.firm, int(each.type)) for each in config.accounts]
-    return LedgerWriter(store_location(config, fence), store_zone(config), members, takeover)
+    return LedgerWriter(location, store_zone(config), members, takeover)
 
 
 def _of_store(

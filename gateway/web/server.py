@@ -13,6 +13,7 @@ from replicated_exchange.cluster.client import ClusterClient
 from replicated_exchange.cluster.codec import Refusal, refusal_of
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.machine.folders import make_folder
+from replicated_exchange.cluster.monitoring.database_damage import DamageGauge
 from replicated_exchange.cluster.server.admission.password_checks import (
     CheckThreads,
     PasswordChecks,
@@ -21,6 +22,7 @@ from replicated_exchange.cluster.server.failures import report_failure
 from replicated_exchange.cluster.server.http_library import aiohttp, web
 from replicated_exchange.cluster.server.http_server import HttpServer, spare_files
 from replicated_exchange.cluster.server.websockets import Pacer
+from replicated_exchange.cluster.storage.slow_reading import read_slowly
 from replicated_exchange.gateway import grants
 from replicated_exchange.gateway.currency import Currency
 from replicated_exchange.gateway.dates import Dates
@@ -252,6 +254,7 @@ class WebSite:
         self.settings = settings
         tokens = Tokens(read_or_make_key(settings.token_key))
         journal = self._journal_type(settings.data_dir / "events.db", settings.kept_days)
+        metrics.registry.register(DamageGauge([journal.path]))
         self.entry = entry = self._new_entry(
             journal, partial(connect, max_pending=settings.max_pending)
         )
@@ -334,6 +337,7 @@ class WebSite:
         await self._market_data.start()
         jobs = self._status.watch(), self.dates.follow(), self._mailboxes.send_waiting()
         self._watching = [*map(asyncio.create_task, jobs)]
+        self._watching.append(asyncio.create_task(read_slowly(self.entry.journal.path)))
         for task in self._watching:
             task.add_done_callback(report_failure)
 

@@ -21,6 +21,7 @@ from typing import Final
 from replicated_exchange.cluster.clocks.routine import poll_pause
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.storage.database import DamagedDatabase, noting_damage
+from replicated_exchange.cluster.storage.slow_reading import read_slowly
 from replicated_exchange.marketdata.candles.aggregation import Candle
 from replicated_exchange.marketdata.candles.store import Breaks, CandleStore, Trades
 from replicated_exchange.marketdata.depth import FeedError, MarketDepth
@@ -73,7 +74,7 @@ class TradeHistory:
         self.is_whole = False
         """Whether no missed messages remain to be read."""
         self._has_new_gap = asyncio.Event()
-        self._path = path
+        self.path = path
         self._zone = zone
         self._calendar_due_s = 0.0
         self._nodes = nodes
@@ -95,7 +96,7 @@ class TradeHistory:
 
     async def start(self) -> None:
         """Open the file. File errors do not stop trading; `failed` reports them."""
-        self._store = await self._in_thread(lambda: CandleStore(self._path, self._zone))
+        self._store = await self._in_thread(lambda: CandleStore(self.path, self._zone))
 
     async def close(self) -> None:
         """Write the dated trades and close the file."""
@@ -118,12 +119,14 @@ class TradeHistory:
             return
         await self._find_place(first)
         filling = asyncio.create_task(self._fill_gaps())
+        reading = asyncio.create_task(read_slowly(self.path))
         try:
             while True:
                 await poll_pause(INTERVAL_S, self._until_due_s)
                 await self._write()
         finally:
             filling.cancel()
+            reading.cancel()
 
     async def candles(
         self, symbol: str, interval: str, start_s: int | None, end_s: int | None, limit: int
@@ -182,12 +185,12 @@ class TradeHistory:
                 if system.monotonic() > deadline_s:
                     text = "%s has candles up to message %d but the feed is at %d: the feed is a "
                     text += "different one, so the candles are cleared"
-                    log.warning(text, self._path, stored, answer.next_sequence_number)
+                    log.warning(text, self.path, stored, answer.next_sequence_number)
                     await self._do(CandleStore.clear)
                     break
             await asyncio.tasks.sleep(INTERVAL_S)
         if (gap := self._nodes.gaps.around(stored - 1)) is not None:
-            log.warning("%s is rolled back: %s", self._path, gap.describe("message", stored - 1))
+            log.warning("%s is rolled back: %s", self.path, gap.describe("message", stored - 1))
             await self._do(lambda store: store.cut_back(gap.kept))
             self.version += 1
         await self._do(lambda store: store.skip(first))
@@ -317,7 +320,7 @@ class TradeHistory:
         """Run a file operation in the file's thread; None if it fails."""
 
         def run() -> T:
-            with noting_damage(self._path):
+            with noting_damage(self.path):
                 return work()
 
         try:
@@ -329,8 +332,8 @@ class TradeHistory:
             return None
         except (sqlite3.Error, OSError, UnknownZone) as error:
             if self.failed is None:
-                log.error("candles: %s: %s", self._path, error)
-            self.failed = f"{self._path}: {error}"
+                log.error("candles: %s: %s", self.path, error)
+            self.failed = f"{self.path}: {error}"
             return None
         self.failed = self.damage
         return result

@@ -13,6 +13,7 @@ from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily
 from prometheus_client.metrics_core import Metric
 
 from replicated_exchange.cluster.monitoring import process_metrics
+from replicated_exchange.cluster.monitoring.database_damage import DamageGauge
 from replicated_exchange.cluster.node.metrics import CONTENT_TYPE
 from replicated_exchange.cluster.server.http_library import web
 from replicated_exchange.cluster.server.http_server import in_turn
@@ -272,6 +273,7 @@ class Pages:
         for state, count in live.depth.trading_states().items():
             instruments.add_metric([state.name.lower()], count)
         yield instruments
+        yield from DamageGauge([live.history.path]).collect()
         yield from self._collect_stream()
 
     def _collect_stream(self) -> Iterable[Metric]:

@@ -22,7 +22,7 @@ from pathlib import Path
 from typing import Final, NamedTuple, TypeAlias
 
 from replicated_exchange.cluster.machine import system
-from replicated_exchange.cluster.storage.database import statement_remedy
+from replicated_exchange.cluster.storage.database import NewerFormat, statement_remedy
 from replicated_exchange.oms.identifiers import lei_problem
 from replicated_exchange.posttrade.consumer import Unavailable
 from replicated_exchange.posttrade.exports.national_ids import fails_check
@@ -273,7 +273,7 @@ def _version(database: sqlite3.Connection) -> int:
     (version,) = database.execute("PRAGMA user_version").fetchone()
     tables = [name for (name,) in database.execute("SELECT name FROM sqlite_master")]
     if version > VERSION:
-        raise sqlite3.DatabaseError(f"it has version {version}, which needs a later release")
+        raise NewerFormat(f"it has version {version}, which needs a later release")
     if tables != _TABLES.get(version):
         raise sqlite3.DatabaseError("it is another kind of database")
     return int(version)

@@ -19,8 +19,10 @@ from typing import Final
 
 from replicated_exchange.cluster.reader import Position
 from replicated_exchange.cluster.storage.database import (
+    DamagedDatabase,
+    check_not_marked,
     insert_rows,
-    is_damage,
+    noting_damage,
     open_to_read,
     statement_remedy,
     version_of,
@@ -64,17 +66,14 @@ Row = tuple[int, ...]
 
 @contextmanager
 def explained(path: Path) -> Iterator[None]:
-    """Turn the errors of the file into Unavailable."""
+    """Turn the errors of the file into Unavailable. A file with a note of damage is refused."""
     try:
-        yield
-    except (sqlite3.Error, zlib.error) as error:
-        if isinstance(error, zlib.error) or is_damage(error):
-            raise Unavailable(
-                f"{path} is damaged ({error}). Stop the post-trade process and run `exchange "
-                "recovery set-aside history`. Only the days that the nodes or the archive have "
-                "are then recorded again; `exchange restore BACKUP --process history` restores "
-                "the others"
-            ) from error
+        check_not_marked(path)
+        with noting_damage(path):
+            yield
+    except DamagedDatabase as error:
+        raise Unavailable(str(error)) from error
+    except sqlite3.Error as error:
         remedy = statement_remedy(error) or "check its disk"
         raise Unavailable(f"{path} cannot be used ({error}): {remedy}") from error
 

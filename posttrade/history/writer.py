@@ -19,7 +19,7 @@ from replicated_exchange.cluster.clocks.long_stops import DAY_NS, LongStops
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.machine.folders import make_folder
 from replicated_exchange.cluster.reader import Position, ReadBatch
-from replicated_exchange.cluster.storage.database import open_database
+from replicated_exchange.cluster.storage.database import check_not_marked, open_database
 from replicated_exchange.oms.calendar import Calendar
 from replicated_exchange.posttrade.consumer import SkippingConsumer, Unavailable
 from replicated_exchange.posttrade.dates import changes_in
@@ -123,6 +123,7 @@ class HistoryWriter(SkippingConsumer):
     def check(self) -> None:
         """Record the cursor of an idle writer, so that it needs no earlier event after a kill or
         from a backup."""
+        check_not_marked(self._path)
         if self._cursor != self._saved and system.monotonic() >= self._due_s:
             self.write([])
 
@@ -140,7 +141,7 @@ class HistoryWriter(SkippingConsumer):
         database, recorder = self._database, self._recorder
         self._database = self._recorder = None
         if database is not None:
-            with explained(self._path), contextlib.closing(database.connection):
+            with contextlib.closing(database.connection), explained(self._path):
                 if recorder is not None:
                     with database.connection:
                         self._checkpoint(database, recorder)

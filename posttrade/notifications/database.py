@@ -24,8 +24,11 @@ from replicated_exchange.cluster.storage.checkpoints import (
     truncate_log,
 )
 from replicated_exchange.cluster.storage.database import (
+    DamagedDatabase,
     NewerFormat,
+    check_not_marked,
     is_damage,
+    mark_damaged,
     open_database,
     statement_remedy,
     version_of,
@@ -258,6 +261,7 @@ class Database:
         with self._lock:
             try:
                 self._connection = self._connection or self._connect()
+                check_not_marked(self._path)
                 yield self._connection
             except (sqlite3.Error, OSError) as error:
                 self._disconnect()
@@ -284,13 +288,9 @@ class Database:
             self._connection = None
 
     def _sentence(self, error: Exception) -> str:
-        if isinstance(error, NewerFormat):
+        if isinstance(error, NewerFormat | DamagedDatabase):
             return str(error)
         if is_damage(error):
-            return (
-                f"{self._path} is damaged ({error}). Stop the post-trade process, and run "
-                "`exchange recovery set-aside notifications` and `exchange restore BACKUP "
-                "--process notifications`. Members lose the changes since that backup"
-            )
+            return str(mark_damaged(self._path, error))
         remedy = statement_remedy(error) or "check its disk and its permissions"
         return f"{self._path} cannot be written ({error}): {remedy}"

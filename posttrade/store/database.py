@@ -46,6 +46,9 @@ class Location(NamedTuple):
     partition: int = 0
     partitions: int = 0
     """The exchange's number of partitions, or 0 if it is not divided."""
+    is_in_use: bool = False
+    """The file is that of a post-trade process, and not in a backup or set aside. Whoever finds it
+    damaged leaves a note, and it is refused while it has one."""
 
     def __str__(self) -> str:
         whose = f" of partition {self.partition}" * bool(self.postgres and self.partitions)

@@ -20,6 +20,7 @@ _OPENING_LASTS_S: Final = 600.0
 """A writer that fails starts again within seconds, and must not fill the log with balances."""
 
 
+@runtime_checkable
 class Writer(Protocol):
     """The side of a StoreWriter that its source uses. The ledger's writer has it too."""
 

@@ -22,7 +22,16 @@ from replicated_exchange.cluster.storage.checkpoints import (
     checkpointing,
     truncate_log,
 )
-from replicated_exchange.cluster.storage.database import statement_remedy, use_steps, usual_syncing
+from replicated_exchange.cluster.storage.database import (
+    DamagedDatabase,
+    check_not_marked,
+    inode_of,
+    is_damage,
+    mark_damaged,
+    statement_remedy,
+    use_steps,
+    usual_syncing,
+)
 from replicated_exchange.posttrade.consumer import Unavailable
 from replicated_exchange.posttrade.store.database import Database, Location, Parameters, Row
 from replicated_exchange.posttrade.store.packed_rows import PackedRows, in_pieces
@@ -56,7 +65,6 @@ _STATISTICS_OF_DAYS: Final = "10000000 100000 100"
 """The rows of an index, and those with the same values in its first columns."""
 _STATISTICS_OF_RANGES: Final = "10000000 5000000 1 1"
 """It claims two ranges, so that the planner prefers a client order ID to an account."""
-_DAMAGED: Final = (sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB)
 
 
 def _connect(address: str, *, writes: bool) -> tuple[sqlite3.Connection, bool]:
@@ -106,7 +114,9 @@ class Sqlite(Database):
             make_folder(location.path.parent)
             self.checkpoint_pages = _CHECKPOINT_PAGES if use_steps() else _PAGES_WITHOUT_STEPS
         address = f"{location.path.absolute().as_uri()}?mode={'rwc' if writes else 'ro'}"
+        self._opened_inode = inode_of(location.path)
         with self._failures():
+            self._check_note()
             self._db, self._takes_packed_rows = _connect(address, writes=writes)
             try:
                 with _opening_in(location.path.parent) if writes else nullcontext():
@@ -117,13 +127,14 @@ class Sqlite(Database):
             except sqlite3.Error, OSError:
                 self._db.close()
                 raise
-        self._opened_inode = self._inode()
+        self._opened_inode = self._opened_inode or inode_of(location.path)
 
-    def _inode(self) -> int | None:
-        try:
-            return self.location.path.stat().st_ino
-        except FileNotFoundError:
-            return None
+    def _check_note(self) -> None:
+        if self.location.is_in_use:
+            check_not_marked(self.location.path)
+
+    def _is_replaced(self) -> bool:
+        return inode_of(self.location.path) != self._opened_inode
 
     def rows(self, sql: str, parameters: Parameters = ()) -> Iterator[Row]:
         with self._failures():
@@ -143,7 +154,9 @@ class Sqlite(Database):
         return sum(size for (size,) in self.rows(query))
 
     def begin(self) -> None:
-        if self._writes and self._inode() != self._opened_inode:
+        with self._failures():
+            self._check_note()
+        if self._writes and self._is_replaced():
             raise Unavailable(f"{self.location} was deleted or replaced, and is opened again")
         self.execute("BEGIN IMMEDIATE" if self._writes else "BEGIN")
 
@@ -257,16 +270,15 @@ class Sqlite(Database):
     def _failures(self) -> Iterator[None]:
         try:
             yield
+        except DamagedDatabase as error:
+            raise Unavailable(str(error)) from error
         except sqlite3.Error as error:
             code = getattr(error, "sqlite_errorcode", 0) & 0xFF
             remedy = statement_remedy(error) or "check the file's permissions and its disk"
-            if code in _DAMAGED:
-                remedy = (
-                    "`exchange restore BACKUP --process store` restores it from a backup. "
-                    "Without a backup, `exchange records store rebuild --force` sets the file "
-                    "aside, and loses everything that cannot be rebuilt from the nodes and the "
-                    "archive"
-                )
+            if is_damage(error):
+                if self.location.is_in_use and not self._is_replaced():
+                    raise Unavailable(str(mark_damaged(self.location.path, error))) from error
+                remedy = "the file is damaged, so use another copy"
             elif code == sqlite3.SQLITE_FULL:
                 remedy = "free disk space, or remove old days with `exchange records store prune`"
             elif "integer overflow" in str(error):

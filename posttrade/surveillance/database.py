@@ -12,7 +12,13 @@ from typing import Final
 
 import msgspec
 
-from replicated_exchange.cluster.storage.database import NewerFormat, is_damage, statement_remedy
+from replicated_exchange.cluster.storage.database import (
+    DamagedDatabase,
+    NewerFormat,
+    check_not_marked,
+    noting_damage,
+    statement_remedy,
+)
 from replicated_exchange.posttrade.consumer import Unavailable
 from replicated_exchange.posttrade.surveillance.alerts import VERSION, Alert
 
@@ -81,15 +87,17 @@ REBUILD: Final = (
 
 @contextmanager
 def explained(path: Path) -> Iterator[None]:
-    """Turn the errors of the file into Unavailable."""
+    """Turn the errors of the file into Unavailable. A file with a note of damage is refused."""
     try:
-        yield
+        check_not_marked(path)
+        with noting_damage(path):
+            yield
+    except DamagedDatabase as error:
+        raise Unavailable(str(error)) from error
     except NewerFormat as error:
         raise Unavailable(f"{path} cannot be used: {error}") from error
-    except (sqlite3.Error, zlib.error) as error:
+    except sqlite3.Error as error:
         remedy = statement_remedy(error) or "Check the free space and the permissions of its disk"
-        if is_damage(error) or isinstance(error, zlib.error):
-            remedy = REBUILD.format(folder=path.parent)
         raise Unavailable(f"{path} cannot be used ({error}). {remedy}") from error
 
 

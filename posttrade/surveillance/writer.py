@@ -16,7 +16,7 @@ from replicated_exchange.cluster.gaps import Gaps
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.machine.folders import make_folder
 from replicated_exchange.cluster.reader import Position, ReadBatch
-from replicated_exchange.cluster.storage.database import open_database
+from replicated_exchange.cluster.storage.database import check_not_marked, open_database
 from replicated_exchange.oms.state.snapshots.snapshot import without_collector
 from replicated_exchange.posttrade.consumer import SkippingConsumer, Unavailable
 from replicated_exchange.posttrade.missed_events import Missed, prepare_marks
@@ -173,6 +173,7 @@ class AlertWriter(SkippingConsumer):
     def check(self) -> None:
         """Some rules wait a moment for the party's next order, and only an event ends that wait. In
         a silent market their alerts are stored early, and the cursor is recorded."""
+        check_not_marked(self.path)
         db, monitor = self._db, self._monitor
         if db is not None and monitor is not None and (pending := monitor.pending()):
             with explained(self.path), db:
@@ -226,7 +227,7 @@ class AlertWriter(SkippingConsumer):
         db, monitor = self._db, self._monitor
         self._db = self._monitor = None
         if db is not None:
-            with explained(self.path), contextlib.closing(db), db:
+            with contextlib.closing(db), explained(self.path), db:
                 if monitor is not None and self._cursor != self._saved:
                     self._checkpoint(db, monitor.memory)
 

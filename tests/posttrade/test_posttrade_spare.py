@@ -308,10 +308,11 @@ async def test_a_spare_with_another_archive_does_not_take_over(tmp_path):
 
 
 @pytest.mark.embedded
-async def test_the_process_that_has_served_last_serves_again_with_a_damaged_part(tmp_path):
+async def test_the_process_that_has_served_last_serves_again_with_an_unusable_part(tmp_path):
     async with started(new_embedded_exchange(tmp_path, PAIR), *NODES, FIRST) as exchange:
         await exchange.terminate(FIRST)
-        (exchange.config.data_dir / "surveillance" / "alerts.db").write_bytes(b"x" * 8_192)
+        with closing(sqlite3.connect(exchange.config.data_dir / "surveillance/alerts.db")) as db:
+            db.execute("PRAGMA user_version = 99")
         exchange.spawn(FIRST)
         await until_it_says(exchange, FIRST, "surveillance: ")
         await check_store(exchange, FIRST)

@@ -5,7 +5,8 @@ name once they are complete, and serves when the leader has granted it. If it lo
 waits again.
 
 The process that has served last claims the name in any case. It is as complete as a process without
-a spare, and only a serving process offers the remedies for a gap.
+a spare, and only a serving process offers the remedies for a gap. A process with a damaged database
+gives the name up as soon as the other one is ready, and then fetches that one's copy.
 
 Its folder cannot show that the other process has served since. So after the nodes have lost the
 copies of the notifications, only the process that the log names may start without the other.
@@ -22,6 +23,7 @@ from functools import partial
 from typing import Any, Final
 
 from replicated_exchange.cluster.client import ConnectionState
+from replicated_exchange.cluster.clocks.routine import poll_pause
 from replicated_exchange.cluster.codec import Refusal
 from replicated_exchange.cluster.errors import ClientRefused
 from replicated_exchange.cluster.machine import system
@@ -33,7 +35,7 @@ from replicated_exchange.cluster.spares import NameClaim
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.config.process_table import Process
 from replicated_exchange.exchange.connections.nodes import Nodes
-from replicated_exchange.exchange.connections.pairs import consent_path
+from replicated_exchange.exchange.connections.pairs import consent_path, pair_of, reasons_of
 from replicated_exchange.exchange.connections.serving_records import WAITING_PATHS
 from replicated_exchange.exchange.data_files import SERVED_MARK
 from replicated_exchange.exchange.records import archive_location
@@ -45,6 +47,7 @@ from replicated_exchange.exchange.wiring.site_copies import NOTIFICATIONS, SiteC
 from replicated_exchange.posttrade.consumer import Unavailable
 from replicated_exchange.posttrade.fence import Fence
 from replicated_exchange.posttrade.ledger.fail_statements import Submitter
+from replicated_exchange.posttrade.repair import Repairer
 from replicated_exchange.posttrade.server import ConsumerTask, PostTradeServer
 
 _POLL_S: Final = 0.1
@@ -100,7 +103,8 @@ class PostTradeWithSpare:
         while self._server is not None:
             assert self._copies is not None, "start() makes them"
             late_copy = self._copies.must_restart
-            await first_of(self._server.run(), self._hold(), late_copy.wait(), self._copied())
+            ends = self._hold(), self._give_way(), late_copy.wait(), self._copied()
+            await first_of(self._server.run(), *ends)
             if not late_copy.is_set():
                 return
             logger.info("the service restarts, to merge changes of another post-trade process")
@@ -272,6 +276,20 @@ class PostTradeWithSpare:
             cause = "the other process has taken over"
             self._mark.unlink(missing_ok=True)
         logger.warning("%s stops serving, because %s", self._process.name, cause)
+
+    async def _give_way(self) -> None:
+        """Return when a database is damaged and the other process can take over. Until then, the
+        intact parts serve here."""
+        (repair,) = (each for each in self.parts if isinstance(each, Repairer))
+        (other,) = (each for each in pair_of(self._config, self._process) if each != self._process)
+        while True:
+            await poll_pause(_HOLDER_S)
+            if not (part := repair.damaged_part()):
+                continue
+            if (await reasons_of(self._config, [other]))[other.name].can_take_over:
+                break
+        self._mark.unlink(missing_ok=True)
+        logger.warning("%s stops serving, because its part %s is damaged", self._process.name, part)
 
     async def _stop_serving(self) -> None:
         server, self._server = self._server, None

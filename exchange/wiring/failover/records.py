@@ -8,16 +8,12 @@ shows before a takeover, while a backup of the serving process can still close i
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncGenerator
-from contextlib import aclosing
 from dataclasses import replace
 from typing import Final
 
 from prometheus_client import CollectorRegistry, generate_latest
 
-from replicated_exchange.cluster.codec import Refusal
-from replicated_exchange.cluster.errors import ClientRefused
-from replicated_exchange.cluster.reader import Piece, Position
+from replicated_exchange.cluster.monitoring.database_damage import DamageGauge
 from replicated_exchange.cluster.sites.reader import SiteReader
 from replicated_exchange.exchange.checks.active_rules import RulesCheck
 from replicated_exchange.exchange.config.file import Config
@@ -33,10 +29,10 @@ from replicated_exchange.posttrade.consumer import (
     BugProblem,
     Consumer,
     EventSource,
-    Unavailable,
 )
 from replicated_exchange.posttrade.follower import ConsumerRunner
 from replicated_exchange.posttrade.ledger.fail_statements import StatingFollower
+from replicated_exchange.posttrade.repair import WithoutGap
 from replicated_exchange.posttrade.reports.entries import NEVER_SEQ
 from replicated_exchange.posttrade.retention_holds import HoldReporter
 from replicated_exchange.posttrade.server import ConsumerTask, ConsumerTasks
@@ -50,23 +46,6 @@ _GAP: Final = (
     "Make a new backup where the post-trade process serves. Then stop this one, run `exchange "
     "restore BACKUP --process {}`, and start it again. Trading continues meanwhile"
 )
-
-
-class _WithoutGap:
-    """An EventSource that gives an empty consumer event 1, or nothing."""
-
-    def __init__(self, source: EventSource, process: Process) -> None:
-        self._source, self._gap = source, _GAP.format(process.name)
-
-    async def pieces(self, after: Position | None = None) -> AsyncGenerator[Piece]:
-        try:
-            async with aclosing(self._source.pieces(after or Position())) as pieces:
-                async for piece in pieces:
-                    yield piece
-        except ClientRefused as refused:
-            if refused.code is Refusal.NOT_KEPT:
-                raise Unavailable(self._gap) from refused
-            raise
 
 
 class WaitingRecords:
@@ -85,13 +64,17 @@ class WaitingRecords:
         if config.history.enabled:
             history = history_writer(config)
             parts.append(self._runner(history, self._events(history)))
-        self._parts, self._registry = ConsumerTasks(parts), CollectorRegistry()
+        self._repair = posttrade_parts.repair_part(config, process, self._runners, self._reader)
+        self._parts, self._registry = ConsumerTasks([*parts, self._repair]), CollectorRegistry()
+        self._registry.register(DamageGauge(self._repair.paths))
         self._registry.register(self._parts)
         self._watching: asyncio.Task[None] | None = None
 
     def lacks(self, event_seq: int) -> str:
         """Why the records are not known to have all events up to this one; "" if they are. A bug
         in one part stops it in both processes, and must not cost the others their spare."""
+        if part := self._repair.damaged_part():
+            return f"its part {part} is damaged"
         runners = [each for each in self._runners if not isinstance(each.problem, BugProblem)]
         for each in runners:
             if each.problem:
@@ -156,7 +139,7 @@ class WaitingRecords:
     def _events(self, consumer: Consumer) -> EventSource:
         wanted = consumer.categories, consumer.kinds
         source = archive_location.event_source(self._config, self._reader(consumer), *wanted)
-        return _WithoutGap(source, self._process)
+        return WithoutGap(source, _GAP.format(self._process.name))
 
     def _reader(self, consumer: Consumer) -> SiteReader:
         return SiteReader(

@@ -286,8 +286,9 @@ def test_a_revocation_erases_every_byte_and_the_position_is_kept(new_office):
 def test_a_newer_or_damaged_file_is_refused_with_its_remedy(tmp_path):
     with contextlib.closing(sqlite3.connect(tmp_path / "newer")) as db:
         db.execute("PRAGMA user_version = 99")
-    (tmp_path / "damaged").write_bytes(b"x" * 4_096)
-    for name, remedy in (("newer", "start the release"), ("damaged", "--process notifications")):
+    (tmp_path / "notifications").mkdir()
+    (tmp_path / (damaged := "notifications/notifications.db")).write_bytes(b"x" * 4_096)
+    for name, remedy in (("newer", "start the release"), (damaged, "--process notifications")):
         with pytest.raises(Unavailable, match=remedy), Database(tmp_path / name).transaction():
             pass
 

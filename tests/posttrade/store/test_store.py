@@ -454,7 +454,7 @@ def test_a_deleted_or_damaged_file_is_noticed(in_sqlite):
         writer.close()
         assert writer.open() is None
     location.path.write_bytes(b"damaged" * 1_000)
-    with pytest.raises(Unavailable, match="exchange records store rebuild"):
+    with pytest.raises(Unavailable, match="the file is damaged"):
         write(location, story())
 
 

@@ -260,7 +260,7 @@ def test_a_file_that_is_damaged_newer_or_foreign_is_refused(day, path):
     with pytest.raises(Unavailable, match="version 99"):
         answer(path, "list", {})
     path.write_bytes(b"no database" * 100)
-    with pytest.raises(Unavailable, match="exchange recovery set-aside"):
+    with pytest.raises(Unavailable, match=r"is damaged.*replaces it by itself"):
         writer.open()
 
 
