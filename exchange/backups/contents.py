@@ -21,7 +21,9 @@ from replicated_exchange.cluster.storage.database import (
     DamagedDatabase,
     check_integrity,
     check_not_marked,
+    inode_of,
     is_damage,
+    mark_damaged,
     open_to_read,
 )
 from replicated_exchange.cluster.storage.day_files import (
@@ -102,9 +104,11 @@ class Unusable(Exception):
     """A file cannot be used. The text gives the finding, without the name of the file."""
 
 
-def open_file(path: Path, form: Format, *, is_in_use: bool = False) -> int:
+def open_file(path: Path, form: Format, *, is_in_use: bool = False, notes: bool = False) -> int:
     """Read a whole file, and return its cursor: a feed message for candles, else an event; 0 if
-    it has none. `is_in_use`: a process may be writing it. Raises Unusable."""
+    it has none. `is_in_use`: a process may be writing it. `notes`: a damaged database gets a note
+    for its process. Raises Unusable."""
+    inode = inode_of(path)
     try:
         if form in _DATABASES:
             with _database(path, is_in_use) as connection:
@@ -114,8 +118,10 @@ def open_file(path: Path, form: Format, *, is_in_use: bool = False) -> int:
                 return _DATABASES[form](connection)
         return _FILES[form](path)
     except DamagedDatabase as error:
-        raise Unusable(f"marked as damaged by its process: {error.finding}") from error
+        raise Unusable(f"damaged: {error.finding}") from error
     except sqlite3.Error as error:
+        if notes and is_damage(error) and inode_of(path) == inode:
+            mark_damaged(path, error)
         raise Unusable(f"{'damaged' if is_damage(error) else 'cannot be read'}: {error}") from error
     except OSError as error:
         text = f"cannot be read: {error.strerror}" if error.strerror else str(error)
@@ -278,7 +284,8 @@ def _check_files(
             continue
         units.setdefault(top, "feed message" if kind.format is Format.CANDLES else "event")
         try:
-            cursor = open_file(root / name, kind.format, is_in_use=backup is None)
+            is_in_use = backup is None
+            cursor = open_file(root / name, kind.format, is_in_use=is_in_use, notes=is_in_use)
             if backup is not None:
                 check_not_ahead(name, kind.format, cursor, backup)
             cursors.setdefault(top, []).append(cursor)

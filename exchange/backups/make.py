@@ -37,7 +37,13 @@ from replicated_exchange.cluster.snapshots.store import (
     snapshot_name,
 )
 from replicated_exchange.cluster.storage.copying import Copied, copy_database, copy_file
-from replicated_exchange.cluster.storage.database import NewerFormat, is_damage, open_to_read
+from replicated_exchange.cluster.storage.database import (
+    DamagedDatabase,
+    NewerFormat,
+    check_not_marked,
+    is_damage,
+    open_to_read,
+)
 from replicated_exchange.cluster.storage.day_files import COMMAND_FILES, DayFileError, files_before
 from replicated_exchange.cluster.storage.disk import RealDisk
 from replicated_exchange.cluster.storage.event_store import EVENT_FILES
@@ -82,6 +88,7 @@ from replicated_exchange.exchange.connections.pairs import pair_of
 from replicated_exchange.exchange.data_files import (
     KINDS,
     POST_TRADE_FOLDERS,
+    SPARE_RECORDS,
     STORE_FILE,
     Backup,
     Format,
@@ -477,10 +484,10 @@ class _Copier:
         self._owners: dict[str, _Source] = {}
         """The source of each process."""
         self._left_out = dict(each for source in sources for each in source.left_out)
-        self.damaged = [
-            f"{name} is NOT in the backup, because its partial backup lacks it: {finding}"
+        self.damaged = {
+            name: f"{name} is NOT in the backup, because its partial backup lacks it: {finding}"
             for name, finding in self._left_out.items()
-        ]
+        }
         self.notes: list[str] = []
         self._resumes: dict[str, int] = {}
         """The event behind which each reader of the post-trade process continues."""
@@ -505,16 +512,41 @@ class _Copier:
         if node_id:
             names = _DISK.list_directory(_node_folder(config, node_id, included) / EVENTS)
             self._first_event_seq = min(EVENT_FILES.firsts(names), default=event_seq + 1)
-        self._cursors = {
-            name: (form, cursor)
-            for source, path, name, form in self._of_processes(Backup.DATABASE_BEFORE)
-            if (cursor := self._add_database(source, path, name, form)) is not None
-        }
+        twice = post_trade.in_two_copies(config) if self._records else {}
+        for source, path, name, form in self._of_processes(Backup.DATABASE_BEFORE):
+            cursor = None if name in twice else self._add_database(source, path, name, form)
+            if cursor is not None:
+                self._cursors[name] = form, cursor
+        for name, form in twice.items():
+            self._add_either_copy(name, form)
         store = _postgres_to_copy(config, included, has_node=bool(node_id))
         if store is not None and STORE_FILE not in self._left_out:
             self._postgres = store.postgres
             if (cursor := self._add_postgres(store, node_id, event_seq)) is not None:
                 self._cursors[STORE_FILE] = Format.STORE, cursor
+
+    def _add_either_copy(self, name: str, form: Format) -> None:
+        """Add the most complete intact copy that the two post-trade processes have."""
+        assert self._records is not None, "only a pair has two copies"
+        sources = {
+            each.root / below / name: each
+            for each in self._sources
+            for below in ("", SPARE_RECORDS)
+        }
+        is_frozen = {path: source.is_partial for path, source in sources.items()}
+        for path in post_trade.by_completeness(
+            is_frozen, form, self._records / name, self._first_event_seq
+        ):
+            source = sources[path]
+            if (cursor := self._add_database(source, path, name, form)) is not None:
+                self._cursors[name] = form, cursor
+                self._owners.setdefault(Path(name).parts[0], source)
+                if (finding := self._left_out.pop(name, None)) is not None:
+                    del self.damaged[name]
+                    self.notes.append(
+                        f"the backup has {path}: the other copy is unusable ({finding})"
+                    )
+                return
 
     def add_finished(self, folder: Path, manifest: Manifest) -> None:
         """Add the verified backup of a further partition."""
@@ -566,7 +598,7 @@ class _Copier:
         first = manifest.first_event_seq
         if behind := {name: at for name, at in self._resumes.items() if 0 < at < first - 1}:
             manifest = dataclasses.replace(manifest, behind=behind)
-            self.damaged += [f"{at} {text}" for at, text in manifest.lacks() if at in behind]
+            self.damaged |= {at: f"{at} {text}" for at, text in manifest.lacks() if at in behind}
         has_lost_some = first > base_of(first) + 1
         if has_lost_some and STORE_FILE in self._files and not config.archive.is_configured:
             self.notes.append(
@@ -594,7 +626,8 @@ class _Copier:
         folders = post_trade.configured_folders(config) if has_node else {}
         records = [content for name, content in folders.items() if name not in known]
         elsewhere += [POST_TRADE.name] * bool(records)
-        return Made(manifest, self._unknown, self.damaged, elsewhere, records, self.notes)
+        damaged = [*self.damaged.values()]
+        return Made(manifest, self._unknown, damaged, elsewhere, records, self.notes)
 
     def _copy(self, path: Path, name: str, size: int | None = None) -> None:
         self._files[name] = self._container.copy(path, name, size)
@@ -650,13 +683,19 @@ class _Copier:
                 _wait_for_candles(path, last)
             if form in post_trade.SPANS and not source.is_partial:
                 _wait_for_checkpoint(path, form, self._first_event_seq)
+            check_not_marked(path)
             copy_database(_DISK, path, copy, is_frozen=source.is_partial)
             cursor = open_file(copy, form)
-        except (sqlite3.DatabaseError, Unusable) as error:
-            if not (isinstance(error, Unusable | NewerFormat) or is_damage(error)):
+        except (sqlite3.DatabaseError, Unusable, DamagedDatabase) as error:
+            if not (
+                isinstance(error, Unusable | NewerFormat | DamagedDatabase) or is_damage(error)
+            ):
                 raise
             copy.unlink(missing_ok=True)
-            self.damaged.append(f"{path} is NOT in the backup: {error}")
+            if not source.is_partial:
+                with suppress(Unusable):  # the fault may be in the copy alone
+                    open_file(path, form, is_in_use=True, notes=True)
+            self.damaged[name] = f"{path} is NOT in the backup: {error}"
             self._left_out[name] = str(error)
             return None
         if last is not None and cursor > last:
@@ -686,7 +725,9 @@ class _Copier:
         except (Unavailable, Unusable) as error:
             copy.unlink(missing_ok=True)
             if not isinstance(error, NoStore):
-                self.damaged.append(f"the store and the ledger are NOT in the backup: {error}")
+                self.damaged[STORE_FILE] = (
+                    f"the store and the ledger are NOT in the backup: {error}"
+                )
                 self._left_out[STORE_FILE] = str(error)
             return None
         self._move_database(copy, STORE_FILE, Format.STORE)
@@ -695,6 +736,8 @@ class _Copier:
     def _move_database(self, copy: Path, name: str, form: Format) -> None:
         if form in post_trade.SPANS:
             self._resumes[name] = post_trade.span_of(copy, form, is_frozen=True).resumes
+        if form is Format.STORE and (skipped := post_trade.skipped_in(copy)):
+            self.notes.append(skipped)
         self._files[name] = self._container.move(copy, name)
 
     def _add_node(self, node_id: int, manifest: Manifest) -> Manifest:

@@ -7,18 +7,21 @@ restored into SQLite and into PostgreSQL.
 from __future__ import annotations
 
 import sqlite3
-from collections.abc import Callable, Iterator, Sequence
-from contextlib import closing, contextmanager
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import closing, contextmanager, suppress
+from math import inf
 from pathlib import Path
 from typing import Final
 
 from replicated_exchange.cluster.machine import disk_steps
-from replicated_exchange.cluster.storage.database import open_to_read
+from replicated_exchange.cluster.storage.database import damage_of, open_to_read
 from replicated_exchange.exchange.backups.manifest import BackupError, Manifest
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.config.process_table import POST_TRADE
 from replicated_exchange.exchange.connections.serving_records import has_records, of_serving
 from replicated_exchange.exchange.data_files import (
+    ALERTS_FILE,
+    HISTORY_FILE,
     POST_TRADE_FOLDERS,
     SPARE_RECORDS,
     STORE_FILE,
@@ -27,7 +30,13 @@ from replicated_exchange.exchange.data_files import (
 from replicated_exchange.exchange.folders.exchange_ids import configured_exchange
 from replicated_exchange.posttrade import store_copy
 from replicated_exchange.posttrade.consumer import Unavailable
-from replicated_exchange.posttrade.file_checks import Span, alerts_span, history_span, store_span
+from replicated_exchange.posttrade.file_checks import (
+    Span,
+    alerts_span,
+    history_span,
+    store_lacks,
+    store_span,
+)
 from replicated_exchange.posttrade.notifications.database import check_notifications
 from replicated_exchange.posttrade.store.connect import connect
 from replicated_exchange.posttrade.store.database import Location
@@ -41,6 +50,16 @@ SPANS: Final[dict[Format, Callable[[sqlite3.Connection], Span]]] = {
 }
 """These readers never skip an event, so a backup must have all that follow their copies."""
 _WITH_EXCHANGE_ID: Final = {Format.STORE: "store", Format.ALERTS: "progress"}
+
+
+def skipped_in(store: Path) -> str:
+    """A sentence if the copy of a store lacks events that were skipped; else ""."""
+    with closing(open_to_read(store, is_frozen=True)) as db:
+        skipped = store_lacks(db).skipped
+    return (
+        f"the store and the ledger lack {skipped:,} events that were skipped, and no copy here has "
+        "them: `exchange records store status` shows when"
+    ) * bool(skipped)
 
 
 def span_of(path: Path, form: Format, *, is_frozen: bool = False) -> Span:
@@ -87,6 +106,31 @@ def copy_to_back_up(
     first, spare = folders, [folder / SPARE_RECORDS for folder in folders]
     serving, waiting = (spare, first) if of_serving(config).of_spare else (first, spare)
     return next(filter(has_records, (*serving, *partial_backups, *waiting)), None)
+
+
+def in_two_copies(config: Config) -> dict[str, Format]:
+    """Each process of a pair writes these from the events, so a backup may take either copy."""
+    store = {} if config.store.postgres else {STORE_FILE: Format.STORE}
+    return store | {HISTORY_FILE: Format.HISTORY, ALERTS_FILE: Format.ALERTS}
+
+
+def by_completeness(
+    is_frozen: Mapping[Path, bool], form: Format, preferred: Path, first_event_seq: int
+) -> list[Path]:
+    """Those of these copies of a database that exist, the most complete first. `is_frozen` says
+    whether one is in a backup. The backup's node has the events from `first_event_seq` on."""
+    ranks: dict[Path, tuple[float, ...]] = {}
+    for path in filter(Path.exists, is_frozen):
+        lacks: tuple[float, ...] = (inf,)
+        with suppress(sqlite3.Error), closing(open_to_read(path, is_frozen=is_frozen[path])) as db:
+            resumes = SPANS[form](db).resumes
+            if not resumes and path != preferred:
+                continue  # it would pass for the records that a damaged copy had
+            if damage_of(path) is None:
+                of_store = store_lacks(db) if form is Format.STORE else ()
+                lacks = not resumes, resumes < first_event_seq - 1, *of_store
+        ranks[path] = *lacks, path != preferred
+    return sorted(ranks, key=ranks.__getitem__)
 
 
 def folders_of_spare(config: Config, manifest: Manifest) -> list[str]:

@@ -135,8 +135,7 @@ def backup(
     report(facts_of_each(config, facts), *lines[:-1], f"{lines[-1]}, {seconds:.1f} s")
     if damaged:
         remedy = (
-            "Everything else can be restored. See "
-            "'A database is damaged' in docs/operate/runbooks.md"
+            "Everything else can be restored. See 'A damaged database' in docs/records/store.md"
         )
         raise Failed(". ".join([*damaged, remedy]))
 
