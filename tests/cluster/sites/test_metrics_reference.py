@@ -64,7 +64,7 @@ address = "THIS-SITE:9009"
 UNTIMED = "This process does not time its answers, so its `answer_seconds` stays empty."
 SECTIONS = {
     # The longest prefix that fits decides: (heading, introduction)
-    "exchange_build_|exchange_certificate_|exchange_clock_|exchange_process_": (
+    "exchange_build_|exchange_certificate_|exchange_clock_|exchange_copy_|exchange_process_": (
         "All processes",
         "The expiry of certificates exists only with TLS, and `exchange_process_waits` only at "
         "the waiting one of two sites. The operations page has no other metrics.",
