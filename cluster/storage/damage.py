@@ -19,7 +19,7 @@ from replicated_exchange.cluster.machine.checksum import crc32c
 from replicated_exchange.cluster.storage.disk import Disk
 
 NOTE_PREFIX: Final = "damage-"
-_NAME: Final = re.compile(f"{NOTE_PREFIX}([a-z][a-z_-]*)")
+_NAME: Final = re.compile(f"{NOTE_PREFIX}([A-Za-z0-9_-]+)")
 _MAGIC: Final = b"EXCHDMGE"
 _VERSION: Final = 1
 _HEAD: Final = struct.Struct("<8sII")
@@ -29,7 +29,7 @@ class Damage(NamedTuple):
     """One damaged part of one copy."""
 
     part: str
-    """A word of small letters, such as "journal" or "store"."""
+    """Letters, digits and dashes, such as "journal" or "candles-FEED1"."""
     cause: str
     """What was found, as a sentence without its full stop."""
     remedy: str = ""

@@ -14,6 +14,7 @@ import pytest
 from support.seeds import seeds
 
 from replicated_exchange.cluster.codec import Position
+from replicated_exchange.cluster.monitoring.database_damage import DamageGauge
 from replicated_exchange.cluster.storage import database
 from replicated_exchange.cluster.storage.copying import copy_database
 from replicated_exchange.cluster.storage.database import (
@@ -23,6 +24,7 @@ from replicated_exchange.cluster.storage.database import (
     Writer,
     check_integrity,
     insert_rows,
+    mark_damaged,
     open_database,
     open_to_read,
 )
@@ -258,3 +260,17 @@ def test_a_copy_is_one_transaction_and_ends_although_each_step_meets_a_write(che
         assert copy.execute("SELECT turn, count(*) FROM pages GROUP BY 1").fetchall() == [
             (1, 1_500)
         ]
+
+
+def test_a_note_concerns_one_file_and_the_mark_of_an_earlier_release_counts(tmp_path):
+    paths = [tmp_path / f"candles-FEED{number}.sqlite3" for number in range(3)]
+    for path in paths:
+        open_database(path, SCHEMA).close()
+    mark_damaged(paths[0], "a finding")
+    paths[1].with_name(f"{paths[1].name}.damaged").write_text("a finding")
+    [gauge] = DamageGauge(paths).collect()
+    assert [each.value for each in gauge.samples] == [1, 1, 0]
+    for path in paths[:2]:
+        with pytest.raises(DamagedDatabase, match="a finding"):
+            open_database(path)
+    open_database(paths[2]).close()
