@@ -18,15 +18,25 @@ from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.machine.folders import make_folder
 from replicated_exchange.cluster.reader import Position
 from replicated_exchange.cluster.server.small_files import PRIVATE
+from replicated_exchange.cluster.storage.checkpoints import (
+    NO_CHECKPOINTS,
+    checkpointing,
+    truncate_log,
+)
 from replicated_exchange.cluster.storage.database import (
+    DamagedDatabase,
     NewerFormat,
+    check_not_marked,
     is_damage,
+    mark_damaged,
     open_database,
     statement_remedy,
     version_of,
 )
 from replicated_exchange.posttrade.consumer import Unavailable
 
+_CHECKPOINT_PAGES: Final = 1_000
+_READERS_WAIT_MS: Final = 10_000
 MIGRATIONS: Final = (
     """
 CREATE TABLE state (
@@ -210,6 +220,8 @@ class Database:
             with db:
                 db.execute("BEGIN IMMEDIATE")
                 yield db
+                with checkpointing(db, self._path.parent, _CHECKPOINT_PAGES):
+                    db.commit()
 
     @contextmanager
     def reading(self) -> Iterator[sqlite3.Connection]:
@@ -237,7 +249,7 @@ class Database:
         """Remove the copies of deleted rows from the write-ahead log. False: a reader has prevented
         that. Raises Unavailable."""
         with self._opened() as db:
-            return not db.execute("PRAGMA wal_checkpoint(TRUNCATE)").fetchone()[0]
+            return truncate_log(db, self._path.parent, _READERS_WAIT_MS)
 
     def close(self) -> None:
         self._thread.shutdown()
@@ -249,6 +261,7 @@ class Database:
         with self._lock:
             try:
                 self._connection = self._connection or self._connect()
+                check_not_marked(self._path)
                 yield self._connection
             except (sqlite3.Error, OSError) as error:
                 self._disconnect()
@@ -260,6 +273,7 @@ class Database:
         db = open_database(self._path, MIGRATIONS)
         os.chmod(self._path, PRIVATE)
         db.row_factory = sqlite3.Row
+        db.execute(f"PRAGMA {NO_CHECKPOINTS}")  # commands write beside the process
         db.execute("PRAGMA foreign_keys = ON")
         db.execute("PRAGMA secure_delete = ON")
         with db:
@@ -274,13 +288,9 @@ class Database:
             self._connection = None
 
     def _sentence(self, error: Exception) -> str:
-        if isinstance(error, NewerFormat):
+        if isinstance(error, NewerFormat | DamagedDatabase):
             return str(error)
         if is_damage(error):
-            return (
-                f"{self._path} is damaged ({error}). Stop the post-trade process, and run "
-                "`exchange recovery set-aside notifications` and `exchange restore BACKUP "
-                "--process notifications`. Members lose the changes since that backup"
-            )
+            return str(mark_damaged(self._path, error))
         remedy = statement_remedy(error) or "check its disk and its permissions"
         return f"{self._path} cannot be written ({error}): {remedy}"
