@@ -84,6 +84,11 @@ def encode_marker(index: int, files: list[OfferedFile]) -> bytes:
     return checked(pack((index, files)))
 
 
+def _decode_marker(data: bytes) -> tuple[int, list[OfferedFile]]:
+    index, files = unpack(data[4:])
+    return index, [OfferedFile(*file) for file in files]
+
+
 def write_synced(disk: Disk, path: Path, data: bytes) -> None:
     """Write a small file atomically and durably."""
     temporary = path.with_name(f"{path.name}{PART}")
@@ -120,8 +125,7 @@ def install_received(
         disk.remove(directory / MARKER)
         disk.sync_directory(directory)
         return None
-    index, listed = unpack(marker[4:])
-    files = [OfferedFile(*file) for file in listed]
+    index, files = _decode_marker(marker)
     good = (known for known in reversed(snapshots.indexes()) if snapshots.is_good(known))
     if index > next(good, 0):
         path = directory / files[-1].arrives_as

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-from contextlib import closing
 from pathlib import Path
 from typing import Any, ClassVar, Final
 
@@ -187,14 +185,6 @@ class DamagedNode(SimulatedNode):
             return [each.sentence() for each in noted_damage(self.disk, FOLDERS.top).values()]
         return [*filter(None, self.core.repair.status()["damage"].values())]
 
-    def payloads(self, kind: FileKind, end: int) -> Iterator[tuple[int, int, bytes]]:
-        """The blocks on the disk from item 1 to `end`. Raises DayFileError."""
-        with closing(blocks_from(kind, self.disk, DAY_FOLDERS[kind], 1)) as blocks:
-            while end > 1 and (block := next(blocks)):
-                yield block
-                if block.end >= end:
-                    return
-
     def fault(self) -> str:
         """Why the node is not whole, as a reader of its disk finds it; "" if it is."""
         if self.core is None or not self.is_voter or self.warnings:
@@ -208,8 +198,9 @@ class DamagedNode(SimulatedNode):
             for index in snapshots.indexes():
                 snapshots.check(index)
             for files in stores:
-                for _ in self.payloads(files.kind, files.next_number):
-                    pass
+                blocks, reached = blocks_from(files.kind, self.disk, files.directory, 1), 1
+                while reached < files.next_number:
+                    reached = next(blocks).end
         except (JournalError, SnapshotError, DayFileError, OSError) as error:
             return str(error)
         return "it has no snapshot" if first_index > 1 and not snapshots.indexes() else ""

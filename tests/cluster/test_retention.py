@@ -68,18 +68,19 @@ def test_commands_continue_at_a_snapshot_that_ends_with_an_empty_entry(tmp_path)
     store.close()
 
 
-def test_commands_that_start_behind_the_snapshot_are_no_loss_but_damage_is(tmp_path, caplog):
+def test_commands_that_start_behind_the_snapshot_are_no_loss_but_damage_is(tmp_path):
     """A restored node has only the snapshot of the restore until it makes one of its own."""
     for payload in (b"first", b"again"):
         store = CommandStore(tmp_path, 42, RealDisk())
         store.append(43, 1, 10, payload)
         assert list(store.read(43, 43)) == [(43, 1, 10, payload)]
+        assert store.files.damaged() == []
         store.close()
-    assert caplog.messages == []
     (file,) = tmp_path.iterdir()
     file.write_bytes(b"damaged")
-    CommandStore(tmp_path, 43, RealDisk()).close()
-    assert "the oldest item is now 44; unusable files are removed" in caplog.text
+    store = CommandStore(tmp_path, 43, RealDisk())
+    assert [each.path for each in store.files.damaged()] == [file]
+    store.close()
 
 
 @pytest.mark.parametrize(

@@ -93,7 +93,7 @@ async def story(exchange: LocalExchange) -> None:
     same = await asyncio.to_thread(command, exchange, "hash")
     assert "equal" in same.stdout, same.stdout
     for node in NODES:  # no event and no message is missing in its files
-        assert "unusable files are removed" not in log_of(exchange, node)
+        assert "damaged" not in log_of(exchange, node)
 
     fillers = [fill(folders[2])]
     await exchange.terminate("node-3")

@@ -152,7 +152,7 @@ async def test_the_folder_opens_whole_and_trades_after_the_upgrade(expected: Any
         await opened.exchange.verb("archive", "flush")
         head = "--head", expected["archive_head"]
         await opened.exchange.verb("archive", "verify", "--node-key", "proofs/keys.txt", *head)
-    assert "unusable files" not in log_of("node-3")  # it has only the snapshot of the restore
+    assert "damaged" not in log_of("node-3")  # it has only the snapshot of the restore
 
 
 @AT_ANY_DATE

@@ -15,7 +15,6 @@ from transfer_lab import DAY, FOLLOWER, INCOMING, Lab, piece_under_way, total_by
 from replicated_exchange.cluster.snapshots.install import MARKER, OfferedFile, encode_marker
 from replicated_exchange.cluster.snapshots.store import snapshot_name
 from replicated_exchange.cluster.snapshots.transfer import LIST
-from replicated_exchange.cluster.storage.segment import JournalError
 from replicated_exchange.harness.simulation.disk import PowerLoss
 
 
@@ -214,15 +213,13 @@ def test_an_older_snapshot_than_the_one_that_is_here_is_not_put_in_place():
     assert lab.disk.list_directory(INCOMING) == []
 
 
-def test_a_damaged_marker_is_refused_with_what_to_do():
-    lab = Lab()
-    lab.disk.put(INCOMING / MARKER, b"....nonsense")
-    with pytest.raises(JournalError) as caught:
-        lab.start_only()
-    assert str(caught.value) == (
-        f"{INCOMING / MARKER}: damaged; run `exchange recovery set-aside {INCOMING}` and start "
-        "the node again: it fetches the snapshot again"
-    )
+def test_a_damaged_marker_is_dropped_so_that_the_snapshot_is_fetched_again():
+    disk = MemoryDisk()
+    write_journal(disk, 12, committed=12)
+    disk.put(INCOMING / MARKER, b"....nonsense")
+    storage = open_storage(disk)
+    assert (storage.installed, storage.journal.last_index) == (None, 12)
+    assert MARKER not in disk.list_directory(INCOMING)
 
 
 @pytest.mark.slow

@@ -91,7 +91,8 @@ def test_a_damaged_snapshot_is_set_aside_at_a_start_and_raises_the_alert(snapsho
     path = SnapshotStore(disk, SNAPSHOTS).path(30)
     disk.set_content(path.as_posix(), disk.read(path)[:size])
     lab = Lab(disk)
-    assert (files(disk), lab.keeper.status()["snapshot_unloadable"]) == (left, True)
+    assert files(disk) == left
+    assert lab.storage.snapshots.damage.startswith(f"{path}: damaged")
     lab.grow(LENGTH)
     assert lab.storage.replica.service.state_hash() == STORY.hashes[LENGTH]
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import errno
-import logging
 from contextlib import suppress
 from pathlib import Path
 from random import Random
@@ -190,11 +189,9 @@ def test_a_gap_in_the_numbers_is_a_bug(tmp_path: Path) -> None:
     store.close()
 
 
-def test_an_event_before_the_first_is_refused_and_one_to_come_gives_nothing(
-    tmp_path: Path, caplog: pytest.LogCaptureFixture
-) -> None:
+def test_an_event_before_the_first_is_refused_and_one_to_come_gives_nothing(tmp_path: Path) -> None:
     store = EventStore(tmp_path, resume_at=100)
-    assert "the oldest item is now 100" in caplog.text
+    assert store.day_files.lacks_past
     assert store.first_event_seq == 100
     batches = filled(store, [2])
     with pytest.raises(ValueError, match="event 99 is not stored; the first one is 100"):
@@ -348,7 +345,7 @@ def test_a_damaged_file_is_noticed_and_nothing_is_skipped(tmp_path: Path) -> Non
             damaged[offset] ^= 1 << bit
             path.write_bytes(damaged)
             found: list[AppliedBatch] = []
-            with pytest.raises(EventStoreError, match=rf"{path.name} at byte \d+: .*Restart"):
+            with pytest.raises(EventStoreError, match=rf"{path.name} at byte \d+: .*fetches"):
                 found.extend(store.read_from(1))
             assert found == batches[: len(found)]
     path.write_bytes(content[: len(content) // 2])
@@ -363,10 +360,7 @@ def read_all_once(store: EventStore) -> None:
 
 
 @pytest.mark.slow
-def test_every_flipped_bit_is_found_at_the_start_or_by_the_first_read(
-    tmp_path: Path, caplog: pytest.LogCaptureFixture
-) -> None:
-    caplog.set_level(logging.WARNING)
+def test_every_flipped_bit_is_found_at_the_start_or_by_the_first_read(tmp_path: Path) -> None:
     store = EventStore(tmp_path, block_bytes=300, segment_bytes=400)
     batches = filled(store, [3] * 12)
     store.close()
@@ -380,22 +374,15 @@ def test_every_flipped_bit_is_found_at_the_start_or_by_the_first_read(
             damaged[offset] ^= 1 << offset % 8
             for other, its_content in files.items():
                 other.write_bytes(damaged if other == path else its_content)
-            caplog.clear()
             again = EventStore(tmp_path, resume_at=store.next_event_seq, segment_bytes=1)
             read_all_once(again)
-            assert path.name in caplog.text
-            assert again.first_event_seq == first_after, "what comes behind the damage is kept"
+            assert [each.path for each in again.day_files.damaged()] == [path]
             assert list(again.read_from(first_after)) == expected(batches, first_after, None)
-            for _ in range(at + 1):
-                filled(again, [1])
-                again.flush()
-            assert len(again.files()) == len(list(tmp_path.iterdir())), "the rest is removed"
             again.close()
+            assert (sorted(tmp_path.iterdir()), path.read_bytes()) == ([*files], damaged)
 
 
-def test_a_missing_file_is_told_and_what_comes_behind_it_is_kept(
-    tmp_path: Path, caplog: pytest.LogCaptureFixture
-) -> None:
+def test_a_missing_file_is_damage_and_all_other_events_stay(tmp_path: Path) -> None:
     store = EventStore(tmp_path, block_bytes=1, segment_bytes=200)
     batches = filled(store, [3] * 10)
     store.close()
@@ -404,10 +391,11 @@ def test_a_missing_file_is_told_and_what_comes_behind_it_is_kept(
     store = EventStore(tmp_path, resume_at=31)
     read_all_once(store)
     first = EVENT_FILES.first(names[5])
-    assert store.first_event_seq == first
-    assert f"{names[3]}: ends with item" in caplog.text
+    (damaged,) = store.day_files.damaged()
+    assert (damaged.end, f"{names[3]}: ends with item" in damaged.damage) == (first, True)
+    assert list(store.read_from(1, 6)) == batches[:2]
     assert list(store.read_from(first)) == expected(batches, first, None)
-    assert [name for name, _ in store.files()] == names[5:]
+    assert [name for name, _ in store.files()] == names[:4] + names[5:]
     store.close()
 
 
@@ -464,16 +452,16 @@ def test_what_a_newer_program_wrote_is_refused_and_left_as_it_is(tmp_path: Path)
     assert {path: path.read_bytes() for path in tmp_path.iterdir()} == before
 
 
-def test_what_the_files_lack_in_front_of_the_snapshot_makes_all_of_them_useless(
-    tmp_path: Path, caplog: pytest.LogCaptureFixture
-) -> None:
+def test_files_that_end_before_the_snapshot_are_damaged_and_kept(tmp_path: Path) -> None:
     store = EventStore(tmp_path, block_bytes=1, segment_bytes=200)
-    filled(store, [3] * 10)
+    batches = filled(store, [3] * 10)
     store.close()
     store = EventStore(tmp_path, resume_at=32)
-    assert "ends with item 30, not 31" in caplog.text
-    assert store.first_event_seq == 32
-    assert not list(tmp_path.iterdir())
+    (damaged,) = store.day_files.damaged()
+    assert "ends with item 30, not 31" in damaged.damage
+    assert list(store.read_from(1, 30)) == batches
+    with pytest.raises(EventStoreError, match="ends with item 30"):
+        list(store.read_from(31))
     store.close()
 
 

@@ -19,6 +19,7 @@ from replicated_exchange.cluster.storage.journal import Journal, JournalError
 from replicated_exchange.cluster.storage.segment import (
     AHEAD_BYTES,
     EMPTY,
+    DamagedLog,
     SegmentHeader,
     encode_header,
     scan_segment,
@@ -335,6 +336,10 @@ def test_a_newer_format_is_refused_with_a_clear_sentence() -> None:
     journal_with(disk, 1)._destroy()
     content = bytearray(disk.content("wal/000000000001.seg"))
     content[8] = 2
+    disk.set_content("wal/000000000001.seg", bytes(content))
+    with pytest.raises(DamagedLog, match="header checksum"):  # it is that of version 1
+        Journal(WAL, disk=disk)
+    content[12] ^= 1
     disk.set_content("wal/000000000001.seg", bytes(content))
     with pytest.raises(JournalError, match=r"format version 2.*newer program") as caught:
         Journal(WAL, disk=disk)

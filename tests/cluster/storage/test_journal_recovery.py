@@ -200,8 +200,7 @@ def test_the_message_about_damage_says_where_and_what_to_do() -> None:
     text = str(caught.value)
     assert f"{name} at byte {offset - 25}: record checksum is" in text
     assert "synced data follows it" in text
-    assert "The other nodes hold the data" in text
-    assert "start this node again" in text
+    assert "The node repairs this when it starts" in text
 
 
 def test_a_torn_flush_with_a_hole_in_it_is_cut_at_the_hole() -> None:

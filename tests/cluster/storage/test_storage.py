@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from snapshot_lab import NODE, SNAPSHOTS, MemoryDisk, everything
+from snapshot_lab import SNAPSHOTS, MemoryDisk, everything
 from storage_lab import (
     FOLDERS,
     LENGTH,
@@ -190,7 +190,7 @@ def test_a_snapshot_that_contradicts_what_is_committed_is_refused():
     write_snapshots(disk, 20, term=3)
     sentence = refused(disk)
     assert "A11: entry 20 is committed with term 1, the snapshot after it says term 3" in sentence
-    assert f"`exchange recovery set-aside {NODE}`, start this node again" in sentence
+    assert "The node repairs this when it starts" in sentence
 
 
 def test_a_gap_between_snapshot_and_journal_is_refused():
@@ -199,7 +199,7 @@ def test_a_gap_between_snapshot_and_journal_is_refused():
     write_snapshots(disk, 20)
     sentence = refused(disk)
     assert "A9: the snapshot ends with entry 20, the journal starts with entry 25" in sentence
-    assert f"`exchange recovery set-aside {NODE}`" in sentence
+    assert "The node repairs this when it starts" in sentence
 
 
 def test_a_trimmed_journal_without_its_snapshot_is_refused():
@@ -207,7 +207,7 @@ def test_a_trimmed_journal_without_its_snapshot_is_refused():
     write_journal(disk, 30, first=20, committed=30)
     sentence = refused(disk)
     assert f"{FOLDERS.wal}: begins with entry 20, and {SNAPSHOTS} holds no snapshot" in sentence
-    assert f"`exchange recovery set-aside {NODE}`" in sentence
+    assert "The node repairs this when it starts" in sentence
 
 
 def test_a_journal_that_reaches_back_to_the_damaged_one_only_is_refused():
