@@ -558,13 +558,18 @@ def files_before(kind: FileKind, disk: Disk, directory: Path, number: int) -> li
     for first, end in pairwise([*needed, number]):
         path = directory / kind.name(first)
         try:
-            size, file = disk.file_size(path), disk.open(path)
+            found.append((path.name, needed_bytes(kind, disk, path, range(first, end))))
         except FileNotFoundError:  # the oldest one goes when there are too many
             found.clear()
-            continue
-        with closing(file):
-            found.append((path.name, _scan(kind, file, path, size, range(first, end)).size))
     return found
+
+
+def needed_bytes(kind: FileKind, disk: Disk, path: Path, items: range) -> int:
+    """Check a file as far as it holds these items, and return that length. Raises DayFileError and
+    OSError."""
+    size = disk.file_size(path)
+    with closing(disk.open(path)) as file:
+        return _scan(kind, file, path, size, items).size
 
 
 def with_label(header: bytes, label: bytes) -> bytes:
