@@ -3,7 +3,8 @@
 The order of the steps makes the copy consistent. Gateways and post-trade process come first: each
 continues from the end of its files, so it may lag behind the nodes but must not be ahead. Next, a
 marker passes through the log. The node then has everything acknowledged so far, and its state hash
-must equal the others'. The node takes a snapshot, and append-only files are copied up to it.
+must equal the others'. The node takes a snapshot, and append-only files are copied up to it, each
+kind from a node that has all of it (node_copies.py).
 
 The candles come last, and are cut back to the snapshot. They must not lag: market data can read
 missed trades only from the start of their day, which the nodes may have deleted.
@@ -25,20 +26,20 @@ from pathlib import Path
 from typing import Final, NamedTuple, TypeAlias
 
 from replicated_exchange.cluster.gaps import base_of
-from replicated_exchange.cluster.interface import NodeRole
 from replicated_exchange.cluster.machine import system
-from replicated_exchange.cluster.monitoring.status import CLOSE_ENTRIES
 from replicated_exchange.cluster.node_status import NodeStatus
 from replicated_exchange.cluster.replication.new_history import SECOND
 from replicated_exchange.cluster.snapshots.node_storage import EVENTS
 from replicated_exchange.cluster.snapshots.store import (
+    Snapshot,
+    SnapshotError,
     SnapshotStore,
     restore_exactly,
     snapshot_name,
 )
 from replicated_exchange.cluster.storage.copying import Copied, copy_database, copy_file
 from replicated_exchange.cluster.storage.database import NewerFormat, is_damage, open_to_read
-from replicated_exchange.cluster.storage.day_files import COMMAND_FILES, DayFileError, files_before
+from replicated_exchange.cluster.storage.day_files import DayFileError
 from replicated_exchange.cluster.storage.disk import RealDisk
 from replicated_exchange.cluster.storage.event_store import EVENT_FILES
 from replicated_exchange.cluster.storage.segment import JournalError
@@ -70,6 +71,14 @@ from replicated_exchange.exchange.backups.manifest import (
     is_backup,
     read_manifests,
 )
+from replicated_exchange.exchange.backups.node_copies import (
+    COMMAND_PART,
+    EVENT_PART,
+    FEED_PART,
+    Node,
+    NodeCopies,
+    Part,
+)
 from replicated_exchange.exchange.backups.process_folders import cut_back_candles
 from replicated_exchange.exchange.config import added_sessions
 from replicated_exchange.exchange.config.file import FILE_NAME as CONFIG_NAME
@@ -96,7 +105,6 @@ from replicated_exchange.exchange.folders.exchange_ids import configured_exchang
 from replicated_exchange.exchange.service.replicated import ExchangeService
 from replicated_exchange.exchange.terminal.output import counted
 from replicated_exchange.marketdata.candles.store import file_name, last_message
-from replicated_exchange.marketdata.message_store import MESSAGE_FILES
 from replicated_exchange.marketdata.publisher import SINK_NAME
 from replicated_exchange.posttrade import store_copy
 from replicated_exchange.posttrade.consumer import Unavailable
@@ -115,6 +123,9 @@ _CHECKPOINT_PATIENCE_S: Final = 20.0
 """A reader that has no new events writes its checkpoint within this time."""
 _DATABASES: Final = (Backup.DATABASE_BEFORE, Backup.DATABASE_CUT_BACK)
 _OF_PROCESSES: Final = [kind for kind in KINDS if kind.backup in (Backup.BEFORE, *_DATABASES)]
+_REPEAT: Final = (
+    "Repeat the backup when `exchange status` shows no damage, or on the machine of another node"
+)
 _DISK: Final = RealDisk()
 
 
@@ -125,7 +136,7 @@ class Made(NamedTuple):
     unknown: list[str]
     """Files of no kind in data_files.py."""
     damaged: list[str]
-    """A sentence for each database that was left out, or cannot catch up."""
+    """A sentence for each part that is missing, incomplete or cannot catch up."""
     elsewhere: list[str]
     """The processes of exchange.toml that have no folder here or in an included one."""
     records_elsewhere: list[str]
@@ -162,8 +173,15 @@ class _Plan(NamedTuple):
 
     config: Config
     sources: list[_Source]
-    node_id: int
-    status: NodeStatus | None
+    copies: NodeCopies | None
+
+    @property
+    def node_id(self) -> int:
+        return self.copies.nodes[0].id if self.copies else 0
+
+    @property
+    def status(self) -> NodeStatus | None:
+        return self.copies.nodes[0].status if self.copies else None
 
     @property
     def included(self) -> list[Path]:
@@ -331,15 +349,16 @@ def _partial_backup_of(config: Config, path: Path, folder: Path) -> Iterator[_So
 
 def _plan(config: Config, sources: list[_Source], wanted: int | None, *, has_node: bool) -> _Plan:
     if not has_node:
-        return _Plan(config, sources, 0, None)
+        return _Plan(config, sources, None)
     included = [source.root for source in sources[1:]]
-    return _Plan(config, sources, *system.run(_choose_node(config, wanted, included)))
+    nodes = system.run(_local_nodes(config, wanted, included))
+    return _Plan(config, sources, NodeCopies(nodes, config.cluster.day_files_bytes))
 
 
-async def _choose_node(
+async def _local_nodes(
     config: Config, wanted: int | None, included: Sequence[Path] = ()
-) -> tuple[int, NodeStatus]:
-    """A local node that answers, and its status."""
+) -> list[Node]:
+    """The local nodes that answer, of which there is at least one."""
     here = [n for n in config.node_ids if (_node_folder(config, n, included) / "wal").is_dir()]
     if wanted is not None and wanted not in here:
         raise BackupError(f"{_node_folder(config, wanted)}: not a node folder")
@@ -373,16 +392,7 @@ async def _choose_node(
         )
     for status in found.values():
         check_against_node(config, status)
-    newest = max(status["applied_index"] for status in found.values())
-
-    def unsuitability(node: int) -> tuple[bool, bool, int]:
-        """An observer that is level goes first, and the leader last."""
-        status, behind = found[node], newest - found[node]["applied_index"]
-        is_level = status.get("leader_id") is not None and behind <= CLOSE_ENTRIES
-        return not (is_level and status.get("role") == NodeRole.OBSERVER), status["ready"], behind
-
-    node = min(found, key=unsuitability)
-    return node, found[node]
+    return [Node(node, _node_folder(config, node, included), each) for node, each in found.items()]
 
 
 def _node_folder(config: Config, node_id: int, included: Sequence[Path] = ()) -> Path:
@@ -528,7 +538,7 @@ class _Copier:
 
     def finish(self) -> Made:
         """Add the node, if there is one, the candles and the manifest."""
-        config, node_id, scratch = self._config, self._plan.node_id, self._container.scratch
+        config, scratch = self._config, self._container.scratch
         manifest = Manifest(
             VERSION,
             _utc(system.time()),
@@ -537,8 +547,11 @@ class _Copier:
             partition=config.partition,
             partition_count=len(config.partitions),
         )
-        if node_id:
-            manifest = self._add_node(node_id, manifest)
+        if (copies := self._plan.copies) is not None:
+            try:
+                manifest = self._add_node(copies, manifest)
+            finally:
+                self.notes += copies.leave_notes()
         for name, (form, cursor) in self._cursors.items():
             try:
                 check_not_ahead(Path(name), form, cursor, manifest)
@@ -575,7 +588,9 @@ class _Copier:
             )
         (scratch / FILE_NAME).write_bytes(manifest.encode())
         self.manifest_file = self._container.move(scratch / FILE_NAME, FILE_NAME)
-        return self._made(manifest)
+        made = self._made(manifest)
+        incomplete = (f"{at} {text}. {_REPEAT}" for at, text in manifest.lacks([NODE]))
+        return made._replace(damaged=[*made.damaged, *incomplete])
 
     def _made(self, manifest: Manifest) -> Made:
         config, has_node = self._config, not manifest.is_partial
@@ -697,16 +712,52 @@ class _Copier:
             self._resumes[name] = post_trade.span_of(copy, form, is_frozen=True).resumes
         self._files[name] = self._container.move(copy, name)
 
-    def _add_node(self, node_id: int, manifest: Manifest) -> Manifest:
-        """Set the cursor, and add the node's files up to it."""
-        index = system.run(_take_snapshot(self._config, node_id))
-        node = _node_folder(self._config, node_id, self._plan.included)
-        made_at_s = int(system.time())
-        copies = SnapshotStore(_DISK, self._container.scratch)
-        original = node / "snapshots" / snapshot_name(index)
-        copy_file(_DISK, original, copies.path(index))
+    def _copy_snapshot(self, copies: NodeCopies) -> tuple[Node, Snapshot]:
+        """Take a snapshot on the first node that can, and copy it into the scratch folder."""
+        store, errors = SnapshotStore(_DISK, self._container.scratch), list[Exception]()
+        for node in copies.nodes:
+            try:
+                index = system.run(_take_snapshot(self._config, node.id))
+            except (BackupError, admin.Unreachable) as error:
+                errors.append(error)
+                continue
+            original = node.folder / "snapshots" / snapshot_name(index)
+            copy_file(_DISK, original, store.path(index))
+            try:
+                return node, store.load(index)._replace(path=original)
+            except SnapshotError as error:
+                cause = str(error).replace(str(store.path(index)), str(original))
+                copies.found_damaged(node, "snapshots", cause)
+                errors.append(SnapshotError(cause))
+                store.path(index).unlink()
+        raise errors[0]
+
+    def _add_day_files(self, copies: NodeCopies, first: Node, ends: dict[Part, int]) -> None:
+        """Add the items before these numbers. The `first` node has taken the snapshot."""
+
+        @functools.cache
+        def has_written(node_id: int) -> bool:
+            """A node writes its last items when it takes a snapshot."""
+            try:
+                if node_id != first.id:
+                    system.run(_take_snapshot(self._config, node_id))
+            except BackupError, admin.Unreachable:
+                return False
+            return True
+
+        for part, end in ends.items():
+            found = copies.best(part, end, lambda node: has_written(node.id))
+            for path, size in found.files:
+                self._copy(path, f"{NODE}/{part.folder}/{path.name}", size)
+            if found.problem:
+                lack = f"the backup lacks the {part.items} before number {found.first}"
+                self._left_out[f"{NODE}/{part.name}"] = f"{lack} ({found.problem})"
+
+    def _add_node(self, copies: NodeCopies, manifest: Manifest) -> Manifest:
+        """Set the cursor, and add the nodes' files up to it."""
+        node, snapshot = self._copy_snapshot(copies)
+        made_at_s, index = int(system.time()), snapshot.header.log_index
         # The node may run an earlier release, which does not load its snapshots.
-        snapshot = copies.load(index)._replace(path=original)
         header, replica = snapshot.header, restore_exactly(ExchangeService, snapshot)
         identity = replica.identity
         self.notes += [
@@ -715,21 +766,18 @@ class _Copier:
             for key, count in users_by_key(replica.service.state).items()
         ]
         name = f"{NODE}/snapshots/{snapshot_name(index)}"
-        self._files[name] = self._container.move(copies.path(index), name)
+        self._files[name] = self._container.move(
+            self._container.scratch / snapshot_name(index), name
+        )
         next_message = int(header.derived[SINK_NAME]["next_sequence_number"])
-        for folder, kind, number in (
-            (EVENTS, EVENT_FILES, header.next_event_seq),
-            (EVENTS, COMMAND_FILES, index + 1),  # only with an archive
-            (SINK_NAME, MESSAGE_FILES, next_message),
-        ):
-            for name, size in files_before(kind, _DISK, node / folder, number):
-                self._copy(node / folder / name, f"{NODE}/{folder}/{name}", size)
+        ends = {EVENT_PART: header.next_event_seq, COMMAND_PART: index + 1, FEED_PART: next_message}
+        self._add_day_files(copies, node, ends)
         return dataclasses.replace(
             manifest,
             made_at=_utc(made_at_s),
             exchange_id=identity.cluster_id,
             members=identity.members,
-            node_id=node_id,
+            node_id=node.id,
             log_index=index,
             restore_term=max(header.term + 1, made_at_s * SECOND),
             event_seq=header.next_event_seq - 1,

@@ -70,7 +70,8 @@ class Manifest:
     files: dict[str, Copied] = dataclasses.field(default_factory=dict)
     """By path below the folder."""
     left_out: dict[str, str] = dataclasses.field(default_factory=dict)
-    """The finding for each database that was damaged, by the path that it would have had."""
+    """The finding for each database that was damaged, by the path that it would have had. Under
+    node/events, node/itch and node/commands is a sentence about the items that no node had."""
     behind: dict[str, int] = dataclasses.field(default_factory=dict)
     """The cursor of each database that needs earlier events than the backup has, by its path."""
     store_postgres: str = ""
@@ -119,8 +120,8 @@ class Manifest:
         return [name for name in self.processes if Path(name).match(GATEWAYS)]
 
     def lacks(self, processes: Container[str] | None = None) -> Iterator[tuple[str, str]]:
-        """The path of each database that was left out or cannot catch up, and a text that follows
-        it. `processes` selects those of some folders."""
+        """The path of each part that is missing, incomplete or cannot catch up, and a text that
+        follows it. `processes` selects those of some folders."""
         for name, cursor in self.behind.items():
             if processes is None or (Path(name).parts[0] in processes):
                 text = (
@@ -129,7 +130,11 @@ class Manifest:
                 )
                 yield name, f"{text}. Only an archive can supply the events between them"
         for name, finding in self.left_out.items():
-            if processes is None or (Path(name).parts[0] in processes):
+            if processes is not None and Path(name).parts[0] not in processes:
+                continue
+            if Path(name).parts[0] == NODE:
+                yield name, f"is INCOMPLETE: {finding}"
+            else:
                 option = f" --partition {self.partition}" if self.partition_count else ""
                 remedy = f"`exchange restore BACKUP{option} --process {Path(name).parts[0]}`"
                 text = f"is NOT in this backup ({finding}). To get its records back, run {remedy}"

@@ -32,6 +32,7 @@ from replicated_exchange.embedded.ports import free_base_port
 from replicated_exchange.exchange.backups import make
 from replicated_exchange.exchange.backups.make import make_sure_of_room
 from replicated_exchange.exchange.backups.manifest import BackupError, Manifest, read_manifest
+from replicated_exchange.exchange.backups.node_copies import Node
 from replicated_exchange.exchange.cli import cli
 from replicated_exchange.exchange.commands.options import ExitWith
 from replicated_exchange.exchange.config.file import load
@@ -383,13 +384,14 @@ def test_a_snapshot_that_does_not_load_makes_no_backup(
     """The node of an earlier release reports such a snapshot as taken."""
     manifest = production.manifest
 
-    async def node(*_: object) -> tuple[int, dict[str, int]]:
-        return manifest.node_id, {"journal_bytes_since_snapshot": 0}
+    async def nodes(config, *_):
+        status = {"journal_bytes_since_snapshot": 0, "applied_index": 1, "ready": False}
+        return [Node(manifest.node_id, config.data_dir / f"node-{manifest.node_id}", status)]
 
     async def snapshot(*_: object) -> int:
         return manifest.log_index
 
-    monkeypatch.setattr(make, "_choose_node", node)
+    monkeypatch.setattr(make, "_local_nodes", nodes)
     monkeypatch.setattr(make, "_take_snapshot", snapshot)
     monkeypatch.setattr(ExchangeService, "restore", lambda parts: ExchangeService())
     with pytest.raises(BackupError, match=r"was not created: .*snapshot does not load: .*runbooks"):

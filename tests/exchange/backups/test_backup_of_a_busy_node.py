@@ -19,4 +19,4 @@ async def test_the_only_node_gets_more_time(tmp_path, monkeypatch):
     monkeypatch.setattr(admin, "status", status)
     config = load(write_exchange_folder(tmp_path))
     (config.data_dir / "node-2" / "wal").mkdir(parents=True)
-    assert await make._choose_node(config, None) == (2, facts)
+    assert await make._local_nodes(config, None) == [(2, config.data_dir / "node-2", facts)]
