@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import closing, suppress
 from datetime import tzinfo
 from pathlib import Path
@@ -49,16 +49,19 @@ def lost_by_restore(
     open_archive: Callable[[], Archive | None],
     *,
     is_running: bool,
+    others: Sequence[Path] = (),
 ) -> Iterator[str]:
-    """A sentence for each place that has events after the backup."""
+    """A sentence for each place that has events after the backup. `others` are further data
+    folders."""
     zone = config.trading_day.time_zone
     folders = sorted(config.data_dir.glob(f"{ASIDE}/*/node-*/wal"))
     latest = [each.parent for each in folders if each.parents[1] == folders[-1].parents[1]]
+    present = [each for data in (config.data_dir, *others) for each in data.glob("node-*")]
     if is_running and (nodes := answering_nodes(config, manifest.exchange_id)):
         status = max(nodes.values(), key=lambda each: each["event_seq"])
         later = Gaps(status.get("event_gaps", ())).count(manifest.event_seq, status["event_seq"])
         yield f"The exchange is RUNNING, and has {counted(max(later, 0), 'later event')} so far."
-    for log in logs_by_length([] if is_running else [*latest, *config.data_dir.glob("node-*")]):
+    for log in logs_by_length([] if is_running else [*latest, *present]):
         if log.cluster_id == manifest.exchange_id and log.event_seq > manifest.event_seq:
             yield f"{_beyond(log, manifest.event_seq, zone)} That folder is not deleted."
         break

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from datetime import tzinfo
+from pathlib import Path
 from typing import NamedTuple, NotRequired, TypedDict
 
 from replicated_exchange.cluster.gaps import SHARD_NUMBERS, Gap, base_of
@@ -115,12 +116,15 @@ class Undone(NamedTuple):
         }
 
 
-def undone_after(config: Config, exchange_id: str, kept: int, kept_ns: int = 0) -> Undone:
+def undone_after(
+    config: Config, exchange_id: str, kept: int, kept_ns: int = 0, others: Sequence[Path] = ()
+) -> Undone:
     """What one partition would lose with the events after `kept`, whose time is `kept_ns`. The
-    nodes may run or not."""
+    nodes may run or not. `others` are further data folders of this partition."""
     gap = Gap(kept, base_of(kept) + SHARD_NUMBERS)
     loss = Loss(exchange_id, [gap], (kept, kept_ns))
-    copies = copies_of(config, loss, Places())
+    roots = [each.parent if config.partition else each for each in others]
+    copies = copies_of(config, loss, Places(data_folders=roots))
     return Undone(items_in(merged(copies), loss.has, abandoned(copies)), copies, loss)
 
 
