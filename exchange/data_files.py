@@ -14,6 +14,10 @@ from typing import Final, NamedTuple
 
 ASIDE: Final = "aside"
 """The folder in DATA into which commands move what they replace. Nothing is deleted."""
+STAGING: Final = "restore.partial"
+"""The folder in DATA in which a restore builds folders. A folder with a disk of its own has both
+this one and ASIDE inside it (folders/own_disks.py)."""
+LOST_AND_FOUND: Final = "lost+found"
 PARTITIONS: Final = "partition-[1-7]"
 """The folders in DATA, or in a backup, that each have the same layout for a further partition."""
 STORE_FILE: Final = "store/store.db"
@@ -465,6 +469,8 @@ def kind_of(name: PurePath | str) -> Kind | None:
     parts = without_spare(PurePath(name)).parts
     if parts[0].endswith(".partial"):  # such as node-2.partial, which is no node's folder yet
         parts = (".partial", *parts[1:])
+    elif of_disk := next((each for each in parts[1:-1] if each in (ASIDE, STAGING)), None):
+        parts = parts if parts[0] == ASIDE else parts[parts.index(of_disk) :]
     return next((kind for kind in KINDS if any(_fits(parts, p) for p in kind.patterns)), None)
 
 
@@ -521,11 +527,11 @@ def unknown_files(data: Path) -> Iterator[Path]:
             if not path.is_dir():
                 if kind_of(name) is None:
                     yield path
-            elif fnmatchcase(name.as_posix(), PARTITIONS):
+            elif fnmatchcase(name.as_posix(), PARTITIONS) or path.name == LOST_AND_FOUND:
                 continue
             elif _has_kinds(name.parts):
                 yield from below(path)
-            elif kind_of(name / "any") is None and name.parts != ("lost+found",):
+            elif kind_of(name / "any") is None:
                 yield path
 
     return below(data)

@@ -220,16 +220,24 @@ def make_member(
 
     The folder appears as a whole or not at all. Raises RescueError."""
     check_target(target)
-    term = term_after_rescue(survivor.term)
-    identity = Identity(survivor.cluster_id, survivor.members)
     try:
         with appearing_whole(target) as partial:
-            _copy(
-                survivor.folder, partial, lambda path: is_copied(path.relative_to(survivor.folder))
-            )
-            become_voter(service, partial, node_id, term, identity)
+            return fill_member(service, survivor, node_id, partial, is_copied)
     except (OSError, JournalError) as error:
         raise RescueError(f"{target} was not made: {error}") from error
+
+
+def fill_member(
+    service: type[Service],
+    survivor: Survivor,
+    node_id: int,
+    folder: Path,
+    is_copied: Callable[[Path], bool],
+) -> int:
+    """The same in a folder that the caller moves into place. Raises OSError and JournalError."""
+    term = term_after_rescue(survivor.term)
+    _copy(survivor.folder, folder, is_copied)
+    become_voter(service, folder, node_id, term, Identity(survivor.cluster_id, survivor.members))
     return term
 
 
@@ -270,12 +278,16 @@ def become_voter(
 
 
 def _copy(source: Path, target: Path, is_copied: Callable[[Path], bool]) -> None:
-    """Copy a folder durably, except for the survivor's own and unfinished files."""
-    _DISK.make_directory(target)
-    for path in sorted(source.iterdir()):
-        if path.is_dir():
-            if path.name != NodeFolders(source, {}).incoming.name:
-                _copy(path, target / path.name, is_copied)
-        elif path.name != marker.FILE_NAME and path.suffix != TEMPORARY_SUFFIX and is_copied(path):
-            copy_file(_DISK, path, target / path.name)
-    _DISK.sync_directory(target)
+    """Copy a node's folder durably, except for the survivor's own and unfinished files. A node
+    keeps no file deeper than in a subfolder."""
+    folders = {target}
+    for path in sorted([*source.glob("*"), *source.glob("*/*")]):
+        name = path.relative_to(source)
+        is_own = path.name == marker.FILE_NAME or path.suffix == TEMPORARY_SUFFIX
+        is_received = path.parent == NodeFolders(source, {}).incoming
+        if path.is_file() and not (is_own or is_received) and is_copied(name):
+            _DISK.make_directory((target / name).parent)
+            copy_file(_DISK, path, target / name)
+            folders.add((target / name).parent)
+    for folder in sorted(folders):
+        _DISK.sync_directory(folder)

@@ -18,6 +18,7 @@ from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.connections.nodes import Nodes
 from replicated_exchange.exchange.data_files import Format, kind_of
+from replicated_exchange.exchange.folders.own_disks import content_of
 from replicated_exchange.exchange.service.replicated import ExchangeService
 from replicated_exchange.exchange.terminal.output import counted, time_text
 
@@ -48,9 +49,18 @@ class Holding(NamedTuple):
         return f"{text}; not all of it can be read: {self.damage}" if self.damage else text
 
 
+def files_below(path: Path) -> Iterator[Path]:
+    """A file itself, or those of a folder, without what was set aside inside it. Raises OSError."""
+    if path.is_dir():
+        for each in content_of(path):
+            yield from files_below(each)
+    elif path.is_file():
+        yield path
+
+
 def holding_of(data: Path, path: Path) -> Holding:
     """Read a file or folder below DATA. Damage is a finding. Raises OSError."""
-    files = [each for each in (path, *path.rglob("*")) if each.is_file()]
+    files = list(files_below(path))
     facts = [each.stat() for each in files]
     written_ns = max((each.st_mtime_ns for each in facts), default=0)
     found = Holding(path, len(files), sum(each.st_size for each in facts), written_ns)

@@ -42,8 +42,9 @@ def backups_for(configs: Sequence[Config], folder: Path) -> list[tuple[Config, P
 
 @contextmanager
 def restoring_together(configs: Sequence[Config], *, replaces: bool) -> Iterator[None]:
-    """Mark the restores as unfinished before the first one starts. Otherwise a partition whose turn
-    has not come, or whose data has been set aside, could start empty. Raises BackupError."""
+    """Mark the restores in these data folders as unfinished before the first one starts. Otherwise
+    one whose turn has not come, or whose data has been set aside, could start empty. Raises
+    BackupError."""
     marked = configs if replaces or configs[1:] else ()
 
     def mark() -> None:

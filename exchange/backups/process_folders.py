@@ -4,9 +4,10 @@ exchange/data_files.py."""
 from __future__ import annotations
 
 import errno
+import os
 import sqlite3
 import time
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from contextlib import closing, suppress
 from itertools import count, product
 from pathlib import Path
@@ -19,6 +20,7 @@ from replicated_exchange.exchange.backups import post_trade
 from replicated_exchange.exchange.backups.contents import Unusable, check_not_ahead, open_file
 from replicated_exchange.exchange.backups.manifest import BackupError, Manifest
 from replicated_exchange.exchange.backups.scratch import scratch_folder
+from replicated_exchange.exchange.backups.volumes import Volumes
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.config.process_table import (
     DROP_COPY,
@@ -41,9 +43,11 @@ from replicated_exchange.exchange.data_files import (
     kind_of,
     process_of,
 )
+from replicated_exchange.exchange.folders import own_disks
 from replicated_exchange.exchange.folders.erasure import repeat_erasures
 from replicated_exchange.exchange.folders.exchange_ids import FILE_NAME as ID_NAME
 from replicated_exchange.exchange.folders.exchange_ids import has_own_archive, note_exchange
+from replicated_exchange.exchange.folders.own_disks import is_taken
 from replicated_exchange.exchange.folders.personal_data import RECORDS as PERSONAL_DATA
 from replicated_exchange.exchange.machine.processes import running_pid
 from replicated_exchange.exchange.terminal.output import joined, say
@@ -94,15 +98,19 @@ def restored_folders(
     as_copy: bool,
     process: str = "",
     after_reset: bool = False,
+    volumes: Volumes | None = None,
 ) -> list[str]:
     """The folders besides those of nodes that a whole restore creates, or only those of a process.
     `note` gets the sentences for the operator. Raises BackupError."""
     names = [name for name in sources(config, manifest) if process in ("", process_of(name))]
-    leaving = to_be_reset(config.data_dir, for_restore=True) if after_reset else []
+    volumes = volumes or Volumes(config)
     for name in [*names]:
-        if config.data_dir / name in leaving and not as_copy:
+        own = volumes.of(name)
+        leaving = to_be_reset(own.data_dir, for_restore=True) if after_reset else []
+        if own.data_dir / name in leaving and not as_copy:
             continue
-        if reason := _reason_to_leave_out(config, manifest, name, as_copy):
+        reason = "" if volumes.has_place_for(name) else "its process has no container"
+        if reason := reason or _reason_to_leave_out(own, manifest, name, as_copy):
             note(f"{name} is not restored: {reason}")
             names.remove(name)
         elif process and (notice := _notice_of_replacing(config, name)):
@@ -125,7 +133,7 @@ def _reason_to_leave_out(config: Config, manifest: Manifest, name: str, as_copy:
     folder = config.data_dir / name
     if as_copy and name in _NOT_FOR_COPIES:
         return _NOT_FOR_COPIES[name]
-    if name in (_SHORT_CODES, *_NOT_FOR_COPIES) and folder.exists():
+    if name in (_SHORT_CODES, *_NOT_FOR_COPIES) and is_taken(folder):
         return f"{folder} exists, and stays in use"
     store = post_trade.in_postgres(config) if name == post_trade.STORE else None
     if store and (later := post_trade.later_event_in(store, manifest, as_copy=as_copy)):
@@ -180,7 +188,7 @@ def stage(
     """Create the folders of these processes in `staging`. A damaged database is left out with a
     warning: it must not keep the exchange from starting. Raises OSError."""
     for name in names:
-        _DISK.make_directory(staging / name)
+        make_staged(config, name, staging)
         if kind_of(f"{name}/{ID_NAME}") is not None:
             note_exchange(staging / name, exchange_id)
     supplied = sources(config, manifest)
@@ -198,8 +206,15 @@ def stage(
     repeat_erasures(config, staging)
     if post_trade.STORE in names and (store := post_trade.in_postgres(config)):
         _load_postgres(config, staging / STORE_FILE, store)
-    for folder in (path for path in staging.rglob("*") if path.is_dir()):
+    for folder in (path for path in staging.rglob("*", recurse_symlinks=True) if path.is_dir()):
         _DISK.sync_directory(folder)
+
+
+def make_staged(config: Config, name: str, staging: Path) -> None:
+    """Create the empty folder of a process in `staging`, on the disk that it will be used on."""
+    top = Path(name).parts[0]
+    own_disks.make_staged(staging / top, config.data_dir / top)
+    _DISK.make_directory(staging / name)
 
 
 def _load_postgres(config: Config, file: Path, store: Location) -> None:
@@ -229,7 +244,7 @@ def _stage_own_candles(config: Config, manifest: Manifest, folder: Path) -> bool
         with suppress(Unusable):
             if open_file(local / name, Format.CANDLES, is_in_use=True) <= manifest.feed_message:
                 return False
-    _DISK.make_directory(folder)
+    make_staged(config, folder.name, folder.parent)
     if (local / name).exists():
         _stage_candles(config, manifest, local / name, folder / name, is_in_use=True)
     _DISK.sync_directory(folder)
@@ -238,7 +253,7 @@ def _stage_own_candles(config: Config, manifest: Manifest, folder: Path) -> bool
 
 def _stage_journal(manifest: Manifest, backup: Path, name: Path, staging: Path) -> None:
     """A backup of format 1 has the database and its log as separate copies, which may not fit."""
-    with scratch_folder(staging) as scratch:
+    with scratch_folder(staging / name.parent) as scratch:
         for each in (name.as_posix(), f"{name}-wal"):
             if each in manifest.files:
                 copy_file(_DISK, backup / each, scratch / Path(each).name)
@@ -284,7 +299,7 @@ def cut_back_candles(config: Config, path: Path, last_message: int) -> None:
 def in_the_way(config: Config, made: Sequence[str], *, with_keys: bool = True) -> list[Path]:
     """The entries that a restore of these folders replaces."""
     data = config.data_dir
-    paths = [data / name for name in made if _is_replaced(name) and (data / name).exists()]
+    paths = [data / name for name in made if _is_replaced(name) and is_taken(data / name)]
     for kind in KINDS if with_keys else ():
         paths += files_of(kind, data) if kind.restore is Restore.SET_ASIDE else ()
     return paths
@@ -324,12 +339,13 @@ def check_processes(
             raise BackupError(f"--process {name}: not in this backup, which has {held}")
         if process_of(name) in configured and running_pid(config, process_of(name)):
             raise BackupError(f"{process_of(name)}: still running. Stop it first")
-        if not _is_replaced(name) and folder.exists():
+        if not _is_replaced(name) and is_taken(folder):
             raise BackupError(
                 f"{folder}: already exists and is not overwritten. `exchange recovery set-aside "
                 f"{name}` "
                 "shows what it has, and keeps it"
             )
+    check_movable(config.data_dir, [config.data_dir / name for name in names])
 
 
 def restore_processes(
@@ -346,12 +362,15 @@ def restore_processes(
     try:
         _DISK.make_directory(config.data_dir)
         with scratch_folder(config.data_dir) as staging:
-            stage(config, backup, manifest, exchange_id, names, staging)
-            _mark_fix_stores(staging)
-            for name in filter(_has_candles, names):
-                _stage_own_candles(config, manifest, staging / name)
-            clear_the_way(config, names, with_keys=not is_repair)
-            move_into_place(config, names, staging)
+            try:
+                stage(config, backup, manifest, exchange_id, names, staging)
+                _mark_fix_stores(staging)
+                for name in filter(_has_candles, names):
+                    _stage_own_candles(config, manifest, staging / name)
+                clear_the_way(config, names, with_keys=not is_repair)
+                move_into_place(config, names, staging)
+            finally:
+                own_disks.discard(staging)
     except OSError as error:
         needed = manifest.size_of(names)
         raise not_created(config, names, error, needed) from error
@@ -360,12 +379,8 @@ def restore_processes(
 def move_into_place(config: Config, names: Sequence[str], staging: Path) -> None:
     """Give the folders of `stage` their final names. Raises OSError."""
     for name in names:
-        _DISK.make_directory((config.data_dir / name).parent)
-        _DISK.rename(staging / name, config.data_dir / name)
-    if (staging / SPARE_RECORDS).exists():
-        _DISK.sync_directory(config.data_dir / SPARE_RECORDS)
-        (staging / SPARE_RECORDS).rmdir()
-    _DISK.sync_directory(config.data_dir)
+        own_disks.move_in(staging / name, config.data_dir / name)
+    own_disks.discard(staging / SPARE_RECORDS)
 
 
 def not_created(config: Config, names: Sequence[str], error: Exception, needed: int) -> BackupError:
@@ -393,8 +408,8 @@ def is_rescued(name: Path) -> bool:
     return kind is not None and kind.rescue is Rescue.COPIED
 
 
-def folders_ahead(data: Path, event_seq: int) -> Iterator[str]:
-    """For a rescue: a sentence for each folder that has events after this one, or is damaged."""
+def folders_ahead(data: Path, event_seq: int) -> dict[str, str]:
+    """For a rescue: the finding for each folder that has events after this one, or is damaged."""
     found: dict[str, str] = {}
     for kind in KINDS:
         if kind.rescue is Rescue.KEPT_UNLESS_AHEAD and kind.format is not Format.UNCHECKED:
@@ -405,11 +420,7 @@ def folders_ahead(data: Path, event_seq: int) -> Iterator[str]:
                         found.setdefault(name, f"has event {cursor}, which may be lost")
                 except Unusable as error:
                     found.setdefault(name, f"has an unusable file, {path.name} ({error})")
-    for name, finding in sorted(found.items()):
-        yield (
-            f"{data / name} {finding}. Run `exchange recovery set-aside {name}`, which keeps it. "
-            f"`exchange restore BACKUP --process {name}` brings back its records."
-        )
+    return dict(sorted(found.items()))
 
 
 def to_be_reset(data: Path, *, for_restore: bool = False) -> list[Path]:
@@ -418,6 +429,7 @@ def to_be_reset(data: Path, *, for_restore: bool = False) -> list[Path]:
     if for_restore:
         kinds = [kind for kind in kinds if kind.restore is not Restore.KEPT]
     paths = [path for path in sorted(data.glob("*")) if is_top_name(path.name, kinds)]
+    paths = [path for path in paths if not os.access(path, os.R_OK) or is_taken(path)]
     if for_restore:  # the backup may lack them
         paths = [path for path in paths if not is_top_name(path.name, _REPLACED)]
     # The register does not depend on the log, and has the codes and erasures since the backup.
@@ -438,23 +450,32 @@ def set_archive_aside(folder: Path) -> Path:
     return target
 
 
-def _unused(parent: Path, prefix: str = "") -> Path:
+def _unused(parent: Path, prefix: str = "", besides: Sequence[Path] = ()) -> Path:
     now = prefix + time.strftime("%Y%m%dT%H%M%SZ", time.gmtime(system.time()))
     names = (f"{now}-{number}" if number > 1 else now for number in count(1))
-    return next(parent / name for name in names if not (parent / name).exists())
+    free = (name for name in names if not any((e / name).exists() for e in (parent, *besides)))
+    return parent / next(free)
+
+
+def check_movable(data: Path, paths: Iterable[Path]) -> None:
+    """Raise BackupError unless these entries of a data folder can be set aside, or be created."""
+    try:
+        obstacles = list(dict.fromkeys(own_disks.obstacles_to_moving(data, paths)))
+    except OSError as error:
+        obstacles = [f"{error.filename} cannot be read: {error.strerror}"]
+    if obstacles:
+        raise BackupError(f"nothing was changed: {'. '.join(obstacles)}")
 
 
 def set_aside(data: Path, paths: Iterable[Path], *, keeps_folders: bool = False) -> Path:
     """Move entries of a data folder into a new folder below DATA/aside, and return that. With
-    `keeps_folders`, each has the same path there as below DATA. Raises OSError."""
-    folder = _unused(data / ASIDE)
+    `keeps_folders`, each has the same path there as below DATA. A mount or a link stays, and its
+    content stays on its disk. Raises OSError."""
+    paths = list(paths)
+    on_disks = [each / ASIDE for path in paths for each in (path, *path.parents)]
+    folder = _unused(data / ASIDE, besides=on_disks)
     _DISK.make_directory(folder)
-    changed = {folder, data}
     for path in paths:
         target = folder / (path.relative_to(data) if keeps_folders else path.name)
-        _DISK.make_directory(target.parent)
-        _DISK.rename(path, target)
-        changed |= {path.parent, target.parent}
-    for each in sorted(changed):
-        _DISK.sync_directory(each)
+        own_disks.move_aside(data, path, target, folder.name)
     return folder

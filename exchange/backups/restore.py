@@ -22,7 +22,7 @@ from collections.abc import Iterable, Sequence
 from pathlib import Path
 from typing import Final
 
-from replicated_exchange.cluster.machine import disk_steps, system
+from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.members.identity import Identity
 from replicated_exchange.cluster.replication.member_view import configured_membership
 from replicated_exchange.cluster.replication.new_history import (
@@ -30,6 +30,7 @@ from replicated_exchange.cluster.replication.new_history import (
     term_of_restored_entry,
 )
 from replicated_exchange.cluster.server.small_files import is_missing_or_empty
+from replicated_exchange.cluster.server.tls import is_node_name
 from replicated_exchange.cluster.snapshots.node_storage import EVENTS
 from replicated_exchange.cluster.snapshots.store import SnapshotStore
 from replicated_exchange.cluster.storage.copying import copy_file
@@ -49,16 +50,19 @@ from replicated_exchange.exchange.backups.manifest import (
 )
 from replicated_exchange.exchange.backups.process_folders import (
     clear_the_way,
+    make_staged,
     move_into_place,
     not_created,
     stage,
     stage_local_candles,
 )
+from replicated_exchange.exchange.backups.volumes import Volumes
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.config.settings import (
     node_settings,
 )
 from replicated_exchange.exchange.connections.nodes import Nodes
+from replicated_exchange.exchange.folders.own_disks import discard, is_taken
 from replicated_exchange.exchange.machine.processes import running_pid, unfinished_restore
 from replicated_exchange.exchange.service.replicated import ExchangeService
 from replicated_exchange.exchange.terminal.output import counted, warn
@@ -92,17 +96,16 @@ def obstacle_in(
     folders = [config.data_dir / f"node-{node_id}" for node_id in node_ids]
     folders += sorted(config.data_dir.glob(GATEWAYS)) if with_gateways else []
     for path in folders:
-        if path.exists() and (not path.is_dir() or any(path.iterdir())):
+        if is_taken(path) and (not path.is_dir() or any(path.iterdir())):
             return f"{path}: already exists and is not overwritten. {remedy}"
     return ""
 
 
-def bytes_needed(
-    config: Config, manifest: Manifest, node_ids: Sequence[int], gateways: Sequence[str]
-) -> int:
-    """About the size of these folders."""
-    each_node = manifest.size_of([NODE]) + config.cluster.segment_bytes
-    return len(node_ids) * each_node + manifest.size_of(gateways)
+def bytes_needed(config: Config, manifest: Manifest, name: str) -> int:
+    """About the size of this restored folder."""
+    if is_node_name(name):
+        return manifest.size_of([NODE]) + config.cluster.segment_bytes
+    return manifest.size_of([Path(name).name])
 
 
 def restored_identity(config: Config, manifest: Manifest, *, as_copy: bool) -> Identity:
@@ -142,11 +145,11 @@ def restore(
     backup: Path,
     manifest: Manifest,
     identity: Identity,
-    node_ids: Sequence[int],
-    gateways: Sequence[str],
+    volumes: Volumes,
+    names: Sequence[str],
 ) -> int:
-    """Create the folders of nodes and gateways from a verified backup; returns the nodes' first
-    term. The folders get their final names when all are on disk.
+    """Create these folders of nodes and other processes from a verified backup; returns the nodes'
+    first term. The folders get their final names when all are on disk.
 
     Raises BackupError.
     """
@@ -159,34 +162,41 @@ def restore(
     header = header._replace(term=term_of_restored_entry(manifest.restore_term))
     term = term_after_restore(header.term, int(system.time()))
     session = moldudp64.session_field(config.marketdata.feed_session)
-    staging = unfinished_restore(config)
-    made = [*(f"node-{node_id}" for node_id in node_ids), *gateways]
+
+    def stage_node(folder: Path, node_id: int) -> None:
+        _DISK.make_directory(folder / "snapshots")
+        SnapshotStore(_DISK, folder / "snapshots").write(header, replica.snapshot_parts())
+        _copy(backup, manifest, f"{NODE}/{EVENTS}", folder / EVENTS)
+        _copy(backup, manifest, f"{NODE}/{SINK_NAME}", folder / SINK_NAME, session)
+        become_voter(ExchangeService, folder, node_id, term, identity, config.cluster.segment_bytes)
+
+    shares = volumes.divided(names)
+    own, made = shares[0]
     try:
-        _DISK.make_directory(staging)
         try:
-            for node_id in node_ids:
-                folder = staging / f"node-{node_id}"
-                _DISK.make_directory(folder / "snapshots")
-                SnapshotStore(_DISK, folder / "snapshots").write(header, replica.snapshot_parts())
-                _copy(backup, manifest, f"{NODE}/{EVENTS}", folder / EVENTS)
-                _copy(backup, manifest, f"{NODE}/{SINK_NAME}", folder / SINK_NAME, session)
-                become_voter(
-                    ExchangeService, folder, node_id, term, identity, config.cluster.segment_bytes
-                )
-            stage(config, backup, manifest, identity.cluster_id, gateways, staging)
-            made += stage_local_candles(config, manifest, staging)
-            clear_the_way(config, made)
+            for own, made in shares:
+                _DISK.make_directory(staging := unfinished_restore(own))
+                for name in filter(is_node_name, made):
+                    make_staged(own, name, staging)
+                    stage_node(staging / name, int(name.removeprefix("node-")))
+                others = [name for name in made if not is_node_name(name)]
+                stage(own, backup, manifest, identity.cluster_id, others, staging)
+                made.extend(stage_local_candles(own, manifest, staging))
+                clear_the_way(own, made)
         except BaseException:
-            disk_steps.remove_folder(staging, ignore_errors=True)
+            for each, _ in shares:
+                discard(unfinished_restore(each))
             raise
-        move_into_place(config, made, staging)
-        staging.rmdir()
-        _DISK.sync_directory(config.data_dir)
+        for own, made in shares:
+            move_into_place(own, made, unfinished_restore(own))
+        for own, _ in shares:
+            unfinished_restore(own).rmdir()
+            _DISK.sync_directory(own.data_dir)
     except (OSError, JournalError) as error:
-        needed = bytes_needed(config, manifest, node_ids, gateways)
-        raise not_created(config, made, error, needed) from error
+        needed = sum(bytes_needed(config, manifest, name) for name in made)
+        raise not_created(own, made or names, error, needed) from error
     for key, count in users_by_key(replica.service.state).items():
-        if is_missing_or_empty(config.data_dir / key):
+        if all(is_missing_or_empty(each.data_dir / key) for each in volumes.all):
             warn(
                 f"{counted(count, 'user')} cannot log in with an authenticator app until the "
                 f"machine of their page has {key}. It is in no backup, and not in "

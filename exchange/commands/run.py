@@ -100,7 +100,8 @@ def up(
     `exchange recovery confirm-restore`, but names it; the JSON then has "unconfirmed".
 
     If the exchange runs already, the command starts the processes that have ended, and returns when
-    they are ready.
+    they are ready. If the nodes cannot elect a leader without an operator, it exits with 4 and
+    prints their advice.
 
     After a stop of four days it warns how much time has passed. After 90 days it asks whether the
     clock is right, but only on a terminal and without --json.
@@ -191,11 +192,10 @@ def up(
         raise _already_running(config, ["another `exchange up`"]) from None
 
 
-def start_restored(config: Config, *, restarts: bool) -> None:
-    """As `exchange up --detach`, without its text. Raises ExitWith."""
+def start_recovered(config: Config, named: int | None, *, restarts: bool) -> None:
+    """As `exchange up --detach` for one partition or all, without its text. Raises ExitWith."""
     from replicated_exchange.exchange.supervision.lifecycle import chosen_partitions
 
-    named = options.named_partition()
     for each in (partitions := chosen_partitions(config, named)):
         check_data_dir(each)
         _check_ports(each)
@@ -208,10 +208,13 @@ def _start_ended(partitions: list[Config], timeout_s: int, as_json: bool) -> boo
     """Return whether an `exchange up` runs, and has started any process again."""
     from replicated_exchange.exchange.roll.platform import RollStopped
     from replicated_exchange.exchange.supervision import announcements
-    from replicated_exchange.exchange.supervision.ended import start_ended
+    from replicated_exchange.exchange.supervision.ended import NoElection, start_ended
 
-    with options.reraised(RollStopped, Failed):
-        pids = start_ended(partitions, timeout_s)
+    try:
+        with options.reraised(RollStopped, Failed):
+            pids = start_ended(partitions, timeout_s)
+    except NoElection as error:
+        raise ExitWith(options.EXIT_NO_QUORUM, str(error)) from error
     emit = announcements.as_json if as_json else partial(announcements.as_sentences, partitions[0])
     for name, pid in pids.items():
         emit({"event": "restarted", "process": name, "pid": pid, "restarts": 1})

@@ -100,8 +100,9 @@ def read_marks(config: Config) -> tuple[list[Erasure], list[Path]]:
 def set_aside_copies(data: Path) -> list[Path]:
     """The files with personal data that a reset or a repair has set aside."""
     names = (Path(each).name for each in (NOTIFICATIONS, REGISTER))
-    found = (path for name in names for path in (data / ASIDE).rglob(name))
-    return sorted(found)
+    places = [data / ASIDE, *data.glob(f"*/{ASIDE}"), *data.glob(f"{SPARE_RECORDS}/*/{ASIDE}")]
+    found = (path for name in names for place in places for path in place.rglob(name))
+    return sorted(path for path in found if not path.is_symlink())
 
 
 def files_in(folder: Path) -> list[Path]:

@@ -20,7 +20,7 @@ from replicated_exchange.cluster.server.tls import is_node_name
 from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.config.process_table import NODE, WEB, Process
-from replicated_exchange.exchange.data_files import PARTITIONS, is_top_name
+from replicated_exchange.exchange.data_files import PARTITIONS, STAGING, is_top_name
 from replicated_exchange.exchange.folders.data_at_rest import check_start
 
 PR_SET_PDEATHSIG = 1
@@ -156,7 +156,7 @@ def pid_file(config: Config, name: str) -> Iterator[None]:
 def unfinished_restore(config: Config) -> Path:
     """DATA/restore.partial, where `exchange restore` builds folders. While it exists, some folders
     may be missing and no process starts."""
-    return config.data_dir / "restore.partial"
+    return config.data_dir / STAGING
 
 
 def check_no_unfinished_restore(config: Config) -> None:

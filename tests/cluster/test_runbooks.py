@@ -428,9 +428,7 @@ async def test_a_majority_is_destroyed_and_the_survivor_is_made_a_majority_again
     assert contents_of(disaster.folder(survivor)) == before
     last, told = facts["event_seq"], max(disaster.told)
     assert facts["gateway_event_seq"] == told > last
-    assert f"{told - last} {quoted('events that may have been reported to clients are LOST')}" in (
-        made.stderr
-    )
+    assert f"{told - last} events that may have been reported to clients are LOST" in (made.stderr)
 
     cluster.start(survivor)
     cluster.start(second)
@@ -528,7 +526,7 @@ async def test_an_exchange_is_rescued_with_its_gateway_and_then_begun_anew(tmp_p
             move_away(data / f"node-{node}")
         made = await exchange_command(tmp_path, "exchange recovery rescue data/node-1 --as 2 --yes")
         assert made.returncode == 0, made
-        assert quoted("all reports that it sent are in the log. Keep its folder.") in made.stdout
+        assert "all reports that it sent are in the log. Keep its folder." in made.stdout
         await a_day(config, trade)
         await exchange_says(tmp_path, "exchange status", 3)
 

@@ -10,7 +10,10 @@ import pytest
 from support.compose_files import services_of
 
 from deploy.configuration import PATH
+from replicated_exchange.exchange.backups.manifest import BackupError
+from replicated_exchange.exchange.backups.volumes import ComposeStep, Volumes
 from replicated_exchange.exchange.config.file import load
+from replicated_exchange.exchange.config.process_table import RELAY, WEB
 from replicated_exchange.exchange.data_files import (
     KINDS,
     POST_TRADE_FOLDERS,
@@ -19,6 +22,7 @@ from replicated_exchange.exchange.data_files import (
     process_of,
 )
 
+INCLUDE = "EXCHANGE_BACKUP_INCLUDE"
 ROOT = Path(__file__).parents[2]
 SAVED = [kind for kind in KINDS if kind.backup is not Backup.LEFT_OUT]
 PROCESSES = load(PATH).processes()
@@ -52,13 +56,30 @@ def test_the_container_for_commands_has_each_volume_with_data(services):
         assert mounts.get(volume) in read, f"a backup lacks {name}"
 
 
-def test_the_recipe_for_containers_resets_and_restores_each_of_them(services):
-    recipe = section("operate/docker-compose.md", "Restore a backup")
-    reset = re.search(r"(?s)for service in (.*?); do", recipe)[1].split()
-    assert {service_of(each.name, services) for each in PROCESSES} <= set(reset)
-    for name in (name for name in WITH_DATA if not name.startswith("node-")):
-        line = f"in_volume {service_of(name, services)} restore /backups/monday --process {name}\n"
-        assert line in recipe
+@pytest.mark.parametrize("variant", ["", "spares", "partitions"])
+def test_a_restore_finds_the_volume_of_each_container(services, variant, monkeypatch):
+    added = services_of(ROOT / "deploy" / variant / "docker-compose.yml") if variant else services
+    monkeypatch.setenv(INCLUDE, added["cli"]["environment"][INCLUDE])
+
+    def mounts_of(service):
+        found = (m for each in (services, added) for m in each.get(service, {}).get("volumes", ()))
+        return {at: volume for volume, at, *_ in (mount.split(":") for mount in found)}
+
+    home = load(ROOT / "deploy" / variant / "exchange.toml")
+    for config in home.all_partitions():
+        volumes = Volumes(config, ComposeStep.CHECK)
+        for process in (*config.processes(), *home.processes(WEB)):
+            if process.kind is not RELAY:
+                data = volumes.of(process.name).data_dir
+                root = data.parent if config.partition else data
+                assert mounts_of("cli")[str(root)] == mounts_of(process.http.host)["/data"]
+
+
+def test_a_restore_refuses_if_the_volume_of_a_container_is_missing(services, monkeypatch):
+    included = services["cli"]["environment"][INCLUDE]
+    monkeypatch.setenv(INCLUDE, included.replace("/volumes/node2:", ""))
+    with pytest.raises(BackupError, match="lacks the volume of node-2"):
+        Volumes(load(PATH), ComposeStep.CHECK)
 
 
 def test_the_recipe_for_kubernetes_makes_a_part_in_each_pod_with_data():
@@ -69,7 +90,7 @@ def test_the_recipe_for_kubernetes_makes_a_part_in_each_pod_with_data():
     assert "--process posttrade" in recipe
 
 
-def test_both_recipes_name_the_folders_that_commands_write():
+def test_the_recipe_for_kubernetes_names_the_folders_that_commands_write():
     tops = {pattern.split("/")[0] for kind in SAVED for pattern in kind.patterns}
     others = {top for top in tops if "*" not in top and process_of(top) not in WITH_DATA}
     assert "short-codes" in others
@@ -77,5 +98,3 @@ def test_both_recipes_name_the_folders_that_commands_write():
         assert name.replace("-", " ") in section(
             "operate/kubernetes.md", "Back up and restore on Kubernetes"
         ).replace("-", " ")
-        if not name.startswith("gateway-"):  # the containers have no drop copy
-            assert f"--process {name}" in section("operate/docker-compose.md", "Restore a backup")

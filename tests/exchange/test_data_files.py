@@ -173,9 +173,7 @@ def test_a_rescue_copies_by_the_table_and_names_folders_that_are_ahead(data):
     wanted = {name for name, kind in kinds.items() if kind and kind.rescue is not Rescue.NOT_COPIED}
     assert wanted <= files_in(data / "node-2").keys()
     assert not (kinds.keys() - wanted) & files_in(data / "node-2").keys()
-    ahead = "\n".join(folders_ahead(data, 10))
-    for name in ("gateway-drop-copy", "gateway-fix", "gateway-web-1"):
-        assert f"`exchange restore BACKUP --process {name}`" in ahead
+    assert {"gateway-drop-copy", "gateway-fix", "gateway-web-1"} <= folders_ahead(data, 10).keys()
     assert not list(folders_ahead(data, 10**6))
 
 

@@ -1,61 +1,39 @@
-"""kill leader, transfer, snapshot, rescue: maintenance of the cluster."""
+"""kill leader, transfer, snapshot: maintenance of the cluster."""
 
 from __future__ import annotations
 
 import os
-import shutil
 import signal
-import tempfile
-from collections.abc import Iterator
-from dataclasses import asdict
-from pathlib import Path
-from typing import TYPE_CHECKING, TypedDict
+from typing import TypedDict
 
 import click
 
 from replicated_exchange.cluster.errors import NO_NODE_ANSWERS, are_all_down, no_node_answers
-from replicated_exchange.cluster.gaps import SHARD_NUMBERS, distance
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.tools import admin
-from replicated_exchange.exchange.backups.destinations import announce_takeover
-from replicated_exchange.exchange.backups.undone import undone_facts, undone_warning
 from replicated_exchange.exchange.commands.nodes import on_nodes
 from replicated_exchange.exchange.commands.options import (
     EXIT_NO_QUORUM,
     EXIT_PROBLEM,
     EXIT_UNREACHABLE,
-    FOLDER,
-    PATH,
     ExitWith,
     Failed,
     changing_verb,
     check_nodes,
     cli,
-    config_verb,
-    confirm,
     reraised,
-    yes_option,
 )
 from replicated_exchange.exchange.config.file import Config
-from replicated_exchange.exchange.config.process_table import FIX
 from replicated_exchange.exchange.connections.http_client import leader_of, node_statuses
 from replicated_exchange.exchange.connections.nodes import Nodes
-from replicated_exchange.exchange.folders.data_at_rest import check_encrypted, check_start
 from replicated_exchange.exchange.machine.processes import embedding_pid, running_pid
 from replicated_exchange.exchange.supervision.lifecycle import supervisor_pid
-from replicated_exchange.exchange.terminal import streams
 from replicated_exchange.exchange.terminal.output import (
     config_words,
     joined,
     program,
     report,
-    wants_json,
 )
-
-if TYPE_CHECKING:
-    from replicated_exchange.cluster.tools.rescue import Survivor
-
-_UNDONE = "the survivor's last entry", "Quorum lost permanently"
 
 KILL_TIMEOUT_S = 2.0
 
@@ -187,135 +165,3 @@ async def _take_snapshots(
             facts = {"problem": str(error), "is_reached": isinstance(error, ValueError)}
         found.append({"node": node, **facts})
     return found
-
-
-@config_verb(cli, "recovery rescue", "exchange recovery rescue data/node-1 --as 2")
-@click.argument("folder", metavar="DIR", type=FOLDER)
-@click.option("--as", "node_id", type=int, required=True, help="The node that the copy becomes.")
-@click.option("--to", type=PATH, help="Folder to create.  [default: node-N in the data folder]")
-@click.option("--force", is_flag=True, help="Rescue even if another node or site has later events.")
-@yes_option
-def rescue(
-    config: Config, folder: Path, node_id: int, to: Path | None, force: bool, yes: bool
-) -> None:
-    """Create another node from a surviving node's folder.
-
-    Use it when a majority of the disks is destroyed. DIR is the folder of a surviving, stopped
-    node. It is checked and copied as the folder of another node; it is not changed, and no folder
-    is overwritten. Data that existed only on destroyed disks is lost. Read "Quorum lost
-    permanently" in docs/operate/runbooks.md first.
-    """
-    from replicated_exchange.cluster.tools.rescue import (
-        RescueError,
-        check_target,
-        inspect,
-        make_member,
-        stopped,
-    )
-    from replicated_exchange.exchange.backups.later_history import better_than, told_by_witness
-    from replicated_exchange.exchange.backups.process_folders import folders_ahead, is_rescued
-    from replicated_exchange.exchange.lost_events.listing import undone_after
-    from replicated_exchange.exchange.service.replicated import ExchangeService
-
-    check_nodes(config, "--as", node_id)
-    target = to or config.data_dir / f"node-{node_id}"
-    with reraised(RescueError, Failed), stopped(folder):
-        survivor = inspect(ExchangeService, folder)
-        if (partition := survivor.event_seq // SHARD_NUMBERS) != config.partition:
-            raise Failed(
-                f"{folder} has the log of partition {partition}: add --partition {partition}"
-            )
-        check_target(target)
-        check_start(config, ())
-        check_encrypted(config, [target])
-        if config.learned is not None and survivor.voters and node_id not in survivor.voters:
-            voters = joined(survivor.voters)
-            raise Failed(f"--as {node_id}: by the log in {folder}, nodes {voters} vote")
-        gateways = [config.data_dir / each.name for each in config.processes(FIX)]
-        passed = max((seq for each in gateways for seq in _last_events(each)), default=None)
-        for line in (*_what_may_be_lost(survivor), _advice_on_gateway(survivor, passed)):
-            streams.echo(line, err=wants_json())
-        for line in folders_ahead(config.data_dir, survivor.committed_event_seq):
-            streams.echo(line, err=wants_json())
-        undone = undone_after(config, survivor.cluster_id, survivor.event_seq, survivor.time_ns)
-        for line in undone.lines(config.trading_day.time_zone):
-            streams.echo(line, err=wants_json())
-        outside, better = announce_takeover(config), list(better_than(config, survivor))
-        told, is_running = told_by_witness(config, survivor.cluster_id, survivor.event_seq)
-        for line in (*better, *told):
-            streams.echo(line, err=wants_json())
-        if (better or is_running) and not force:
-            raise Failed(
-                "nothing was created: this rescue would lose those later events permanently. "
-                "Rescue from the best survivor, promote the other site, or let the exchange "
-                "run. To lose those events anyway, repeat with --force"
-            )
-        confirm(yes, f"Create node {node_id} from it in {target}?", "nothing was created")
-        term = make_member(ExchangeService, survivor, node_id, target, is_rescued)
-    made = {"gateway_event_seq": passed, "made": str(target), "as": node_id, "made_term": term}
-    facts = asdict(survivor) | made | undone_facts(*_UNDONE, partition=partition) | outside
-    facts |= undone.facts()
-    del facts["voters"], facts["gaps"]
-    report(facts, f"created {target}: node {node_id}, starting in term {term}")
-
-
-def _what_may_be_lost(survivor: Survivor) -> Iterator[str]:
-    yield (
-        f"{survivor.folder} is intact: its log ends with entry {survivor.last_index} of term "
-        f"{survivor.last_term}, event {survivor.event_seq}, state {survivor.state_hash}."
-    )
-    committed = f"entry {survivor.committed_index}, event {survivor.committed_event_seq}"
-    yield f"Known to be committed: up to {committed}."
-    yield "LOST, even if acknowledged: everything that is not in this folder."
-    yield undone_warning(*_UNDONE, partition=survivor.event_seq // SHARD_NUMBERS)
-    if survivor.failure:
-        yield (
-            f"But {survivor.failure}. Run `exchange recovery quarantine --force` for the survivor "
-            "and its copies before they start."
-        )
-    if not survivor.may_vote:
-        yield (
-            "This node was still catching up and lacks entries that it once had. Prefer any "
-            "other survivor. This one cannot vote, so a majority needs one more copy."
-        )
-    if survivor.is_copy:
-        yield (
-            "This folder is a copy: anything that its node did after the copy was made is "
-            "missing too."
-        )
-
-
-def _advice_on_gateway(survivor: Survivor, passed: int | None) -> str:
-    """`passed` is the last event that any FIX gateway has stored, None if none has a store."""
-    if passed is None:
-        return "There is no FIX gateway store here that shows which reports clients have received."
-    start = f"The FIX gateway has processed event {passed}"
-    if passed <= survivor.committed_event_seq:
-        return f"{start}: all reports that it sent are in the log. Keep its folder."
-    if passed <= survivor.event_seq:
-        unsure = "The log has as many events, but the last ones may differ"
-        return f"{start}. {unsure}: keep its folder with `exchange recovery set-aside`."
-    count = distance(survivor.event_seq, passed)
-    lost = f"{count} events that may have been reported to clients are LOST"
-    return f"{start}: {lost}. Keep its folder with `exchange recovery set-aside`."
-
-
-def _last_events(folder: Path) -> Iterator[int]:
-    """The last event in each file of a FIX gateway. Reads copies, because opening a store truncates
-    a torn record."""
-    from replicated_exchange.gateway.fix.session_layer.store import ProgressFile, SessionStore
-
-    if not (folder / "progress").exists():
-        return
-    with tempfile.TemporaryDirectory() as scratch:
-        try:
-            progress = ProgressFile(Path(shutil.copy(folder / "progress", scratch)))
-            progress.close()
-            yield progress.event_seq
-            for path in folder.glob("*.store"):
-                store = SessionStore(Path(shutil.copy(path, scratch)))
-                store.close()
-                yield store.last_event_seq
-        except OSError as error:
-            remedy = f"Run `exchange recovery set-aside {folder.name}`, which keeps it, and repeat"
-            raise Failed(f"{folder} cannot be read: {error}. {remedy}") from error

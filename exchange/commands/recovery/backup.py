@@ -59,7 +59,7 @@ def keys_in(path: Path | None) -> Keys | None:
 @options.changing_verb(cli, "backup", "exchange backup /backups/2026-10-01")
 @click.argument("target", metavar="DIR", type=PATH)
 @click.option(
-    "--node", type=int, help="Copy this node's folder.  [default: a local observer or follower]"
+    "--node", type=int, help="Read only this node's folder.  [default: any local one that is whole]"
 )
 @click.option(
     "--no-node", is_flag=True, help="Make a partial backup: all processes except the nodes."
@@ -89,8 +89,8 @@ def backup(
     Creates DIR with the state, events and feed messages of one node, the store with the ledger, and
     the files of the other processes on this machine. It contains everything acknowledged before
     the command started. `exchange recovery verify DIR` checks it and `exchange restore DIR`
-    restores it. Exit 1 if a database was left out or cannot catch up. See
-    docs/operate/backup.md.
+    restores it. Each part comes from a copy that has all of it. Exit 1 if the backup lacks events,
+    feed messages or a database, or a database cannot catch up. See docs/operate/backup.md.
     """
     from replicated_exchange.exchange.backups.make import make_backup
     from replicated_exchange.exchange.backups.manifest import BackupError
@@ -135,8 +135,7 @@ def backup(
     report(facts_of_each(config, facts), *lines[:-1], f"{lines[-1]}, {seconds:.1f} s")
     if damaged:
         remedy = (
-            "Everything else can be restored. See "
-            "'A database is damaged' in docs/operate/runbooks.md"
+            "Everything else can be restored. See 'Rules for backups' in docs/operate/backup.md"
         )
         raise Failed(". ".join([*damaged, remedy]))
 
@@ -175,7 +174,12 @@ def reset(config: Config, for_restore: bool, yes: bool) -> None:
     "Reset the exchange" in docs/operate/runbooks.md first.
     """
     from replicated_exchange.exchange.backups.later_history import extent_of_reset
-    from replicated_exchange.exchange.backups.process_folders import own_archive, to_be_reset
+    from replicated_exchange.exchange.backups.manifest import BackupError
+    from replicated_exchange.exchange.backups.process_folders import (
+        check_movable,
+        own_archive,
+        to_be_reset,
+    )
     from replicated_exchange.exchange.backups.restore import running_processes
 
     chosen = home_last(config)
@@ -194,6 +198,8 @@ def reset(config: Config, for_restore: bool, yes: bool) -> None:
         paths = to_be_reset(each.data_dir, for_restore=for_restore)
         archive = None if for_restore else own_archive(each)
         if paths or archive:
+            with reraised(BackupError, Failed):
+                check_movable(each.data_dir, paths)
             extent = extent_of_reset(paths, config.trading_day.time_zone)
             if not (yes and wants_json()):
                 streams.echo(each.labelled(extent), err=wants_json())

@@ -16,6 +16,11 @@ from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.folders.data_at_rest import check_start
 from replicated_exchange.exchange.terminal import streams
 
+compose_step_option = click.option(
+    "--compose-step", type=click.Choice(["check", "apply"]), hidden=True
+)
+"""deploy/recover passes it: see backups/volumes.py."""
+
 
 @options.config_verb(cli, "restore", "exchange restore /backups/2026-10-01")
 @click.argument("backup", metavar="DIR", type=EXISTING)
@@ -61,6 +66,7 @@ from replicated_exchange.exchange.terminal import streams
     help="Run `exchange up --detach` afterwards.  [default: if it replaces an exchange that has "
     "one machine]",
 )
+@compose_step_option
 @options.yes_option
 def restore_backup(
     config: Config,
@@ -73,6 +79,7 @@ def restore_backup(
     force: bool,
     replace: bool,
     start: bool | None,
+    compose_step: str | None,
     yes: bool,
     **moment: Any,
 ) -> None:
@@ -90,6 +97,7 @@ def restore_backup(
     """
     from replicated_exchange.exchange.backups.containers import as_folder
     from replicated_exchange.exchange.backups.manifest import BackupError
+    from replicated_exchange.exchange.backups.volumes import ComposeStep
     from replicated_exchange.exchange.commands.recovery.restore_steps import Request, restore_from
 
     moments = {f"--{name.replace('_', '-')}": value for name, value in moment.items()}
@@ -98,6 +106,11 @@ def restore_backup(
     if process and (node or not gateways):
         raise click.UsageError("--process excludes --node and --no-gateways: run two commands")
     is_whole = gateways and not (node or process)
+    if compose_step and not is_whole:
+        raise click.UsageError(
+            "deploy/recover restores all containers, so it excludes --node, --no-gateways and "
+            "--process"
+        )
     if (replace or start) and not is_whole:
         raise click.UsageError(
             "--replace and --up concern all processes, so they exclude --node, --no-gateways "
@@ -115,7 +128,8 @@ def restore_backup(
         force=force,
         replace=replace,
         may_offer=is_whole and not yes and streams.stdin().isatty(),
-        start=start,
+        start=False if compose_step else start,
+        step=ComposeStep(compose_step) if compose_step else None,
         yes=yes,
     )
     with reraised(BackupError, Failed), as_folder(backup, keys_in(key), config.data_dir) as root:

@@ -14,9 +14,11 @@ from replicated_exchange.exchange.backups import replacing
 from replicated_exchange.exchange.backups.destinations import announce_takeover, takeover_of
 from replicated_exchange.exchange.backups.holdings import answering_nodes
 from replicated_exchange.exchange.backups.later_history import lost_by_restore, told_by_witness
+from replicated_exchange.exchange.backups.manifest import NODE as NODE_FOLDER
 from replicated_exchange.exchange.backups.manifest import BackupError, Manifest, load_state
 from replicated_exchange.exchange.backups.partitions import backups_for, restoring_together
 from replicated_exchange.exchange.backups.process_folders import (
+    check_movable,
     check_processes,
     folders_of_processes,
     follows_the_log,
@@ -34,12 +36,13 @@ from replicated_exchange.exchange.backups.restore import (
     running_processes,
 )
 from replicated_exchange.exchange.backups.undone import undone_facts, undone_warning, warnings_of
+from replicated_exchange.exchange.backups.volumes import ComposeStep, Volumes
 from replicated_exchange.exchange.commands.down import stop_exchange
 from replicated_exchange.exchange.commands.options import ExitWith, Failed, confirm, named_partition
 from replicated_exchange.exchange.commands.partition_turns import facts_of_each, home_last
 from replicated_exchange.exchange.commands.recovery.copies import check_copy, marking_copy
 from replicated_exchange.exchange.commands.recovery.point_in_time import LATEST, Wish, source_of
-from replicated_exchange.exchange.commands.run import start_restored
+from replicated_exchange.exchange.commands.run import start_recovered
 from replicated_exchange.exchange.config import added_sessions
 from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.file import FILE_NAME, Config, load
@@ -60,7 +63,7 @@ from replicated_exchange.exchange.terminal.output import (
     wants_json,
 )
 
-_STOP_S: Final = 60
+STOP_S: Final = 60
 _OTHER_NODES: Final = (
     "That needs this release on every node. Beside a node of release 0.4 or earlier, the market "
     "trades at once, so update all nodes before you start the first"
@@ -82,6 +85,7 @@ class Request(NamedTuple):
     may_offer: bool
     """A person answers the question, so it may include the replacement of an exchange."""
     start: bool | None
+    step: ComposeStep | None
     yes: bool
 
 
@@ -155,32 +159,36 @@ def _restore_all(
     partitions = [each.present for each in restores]
     replaces = request.replace or any(each.is_occupied for each in restores)
     is_running = any(each.is_running for each in restores)
-    starts, stopped = request.start, _stopped_partitions(config)
+    starts, stopped = request.start, [] if named_partition() is None else stopped_beside(config)
     if starts is None:
         can_start = system.owns_process() and replacing.has_one_machine(partitions)
         starts = replaces and can_start and not stopped
     if starts and not system.owns_process():
         raise Failed("--up: an embedded exchange is started by its program. Leave it out")
     if replaces:
-        replacing.check_room(config, sum(each.size() for each in restores))
-    _announce(restores)
+        replacing.check_room("restore", [size for each in restores for size in each.sizes()])
+    _announce(restores, is_repeated=request.step is ComposeStep.APPLY)
     whose = "" if named_partition() is None else f"partition {config.partition} of "
-    subject = f"{whose}exchange {restores[-1].identity.cluster_id} in {config.data_dir}"
+    place = "the volumes" if request.step else config.data_dir
+    subject = f"{whose}exchange {restores[-1].identity.cluster_id} in {place}"
     question = f"Restore {subject}"
     if is_running:
         question = f"STOP {subject}, set its data aside, and restore it"
     elif replaces:
         question = f"Set the data of {subject} aside, and restore it"
     confirm(request.yes, f"{question}{', then start it' * starts}?", "nothing was created")
+    if request.step is ComposeStep.CHECK:
+        return
 
     restarts = any("--restart" in lifecycle.supervisor_words(each) for each in partitions)
     if replaces:
-        stop_exchange(config, partitions, _STOP_S)
+        if not request.step:
+            stop_exchange(config, partitions, STOP_S)
         for each in restores:
             each.after_stop()
     with (
         marking_copy(config, is_copy=request.as_copy),
-        restoring_together(partitions, replaces=replaces),
+        restoring_together([one for each in restores for one in each.folders()], replaces=replaces),
     ):
         done = {each.config.partition: each.carry_out(replaces) for each in restores}
     try:
@@ -194,32 +202,31 @@ def _restore_all(
             tell(line)
     if starts:
         try:
-            start_restored(config.as_written(), restarts=restarts)
+            start_recovered(config.as_written(), named_partition(), restarts=restarts)
         except ExitWith as error:
-            problem = f"the restore is complete, so continue with {_starting(config)}, but {error}"
+            problem = f"the restore is complete, so continue with {starting(config)}, but {error}"
             raise ExitWith(error.code, problem) from error
     facts = facts_of_each(config, {number: facts for number, (facts, _) in done.items()})
-    lines = [_next_step(config, stopped, has_started=starts)]
-    if not starts and (request.nodes or not replacing.has_one_machine(partitions)):
+    lines = [] if request.step else [next_step(config, stopped, has_started=starts)]
+    if lines and not starts and (request.nodes or not replacing.has_one_machine(partitions)):
         lines.append(_OTHER_NODES)
     report({**facts, "started": starts}, *lines)
 
 
-def _stopped_partitions(config: Config) -> list[int]:
-    """Beside the one that is restored alone. It cannot become ready without them."""
-    if named_partition() is None:
-        return []
+def stopped_beside(config: Config) -> list[int]:
+    """The other partitions of which no node answers. This one cannot become ready without them."""
     others = (each for each in config.all_partitions() if each.partition != config.partition)
     return [each.partition for each in others if not answering_nodes(each)]
 
 
-def _announce(restores: Sequence[_Restore]) -> None:
+def _announce(restores: Sequence[_Restore], *, is_repeated: bool) -> None:
     """The losses of all partitions come first. Raises ExitWith if the exchange runs elsewhere."""
     losses = [line for each in reversed(restores) for line in each.losses()]
     details = dict.fromkeys(line for each in reversed(restores) for line in each.details())
-    streams.echo("\n".join([*losses, *details]), err=wants_json())
-    for line in dict.fromkeys(line for each in restores for line in each.notes):
-        say(line)
+    if not is_repeated:
+        streams.echo("\n".join([*losses, *details]), err=wants_json())
+        for line in dict.fromkeys(line for each in restores for line in each.notes):
+            say(line)
     if any(each.needs_force for each in restores):
         raise Failed(
             "nothing was created: the exchange is still running elsewhere, and two copies of "
@@ -228,7 +235,8 @@ def _announce(restores: Sequence[_Restore]) -> None:
         )
 
 
-def _next_step(config: Config, stopped: Sequence[int], *, has_started: bool) -> str:
+def next_step(config: Config, stopped: Sequence[int], *, has_started: bool) -> str:
+    """The last line of a restore or a rescue. `stopped` are other partitions."""
     confirming = f"`{program()} recovery confirm-restore{config_words(config)}`"
     held = f"stays halted, and pays nothing out, until you run {confirming}"
     if config.partitions and named_partition() == 0:
@@ -241,10 +249,11 @@ def _next_step(config: Config, stopped: Sequence[int], *, has_started: bool) -> 
             f"needs it, and then start them, as with `{program()} up --detach"
             f"{config_words(config)}`. This one {held}"
         )
-    return f"Start it, as with {_starting(config)}. It {held}"
+    return f"Start it, as with {starting(config)}. It {held}"
 
 
-def _starting(config: Config) -> str:
+def starting(config: Config) -> str:
+    """The command that starts what has been recovered."""
     only = "" if named_partition() is None else f" --partition {config.partition}"
     return f"`{program()} up --detach{only}{config_words(config)}`"
 
@@ -267,17 +276,27 @@ class _Restore:
         if request.as_copy:
             is_whole = request.has_gateways and not request.nodes
             check_copy(config, folder, manifest, is_whole=is_whole)
-        running = running_processes(present)
-        obstacle = obstacle_in(present, running, self._nodes, with_gateways=request.has_gateways)
+        self._volumes = volumes = Volumes(config, request.step)
+        running = self._running()
+        obstacles = (
+            obstacle_in(each, running, self._nodes, with_gateways=request.has_gateways)
+            for each in volumes.all
+        )
+        obstacle = next(filter(None, obstacles), "")
         self.is_running, self.is_occupied = bool(running), bool(obstacle)
         if obstacle and not (request.replace or request.may_offer):
             raise BackupError(obstacle)
-        if obstacle:
-            replacing.check_can_replace(present, running, self.identity.cluster_id)
+        for each in volumes.all if obstacle else ():
+            replacing.check_same_exchange(each, self.identity.cluster_id)
+        if obstacle and request.step is not ComposeStep.CHECK:
+            replacing.check_can_stop(present, running)
         check_files(folder, manifest)
         self.notes = ledger_warnings(config, manifest)
         self._gateways = self._folders(self.notes, after_reset=self.is_occupied or request.replace)
-        for path, text in manifest.lacks() if request.has_gateways else ():
+        for own, names in volumes.divided(self._names()):
+            old = replacing.old_data(own, names) if obstacle or request.replace else []
+            check_movable(own.data_dir, [*old, *(own.data_dir / name for name in names)])
+        for path, text in manifest.lacks(None if request.has_gateways else [NODE_FOLDER]):
             self.notes.append(f"{config.full_name(path)} {text}")
         if running and request.wish:  # the moment may be in the segment that is not yet written
             with suppress(ConfigError):
@@ -288,12 +307,21 @@ class _Restore:
         self.needs_force = False
         self._facts: dict[str, object] = {}
 
+    def _running(self) -> list[str]:
+        found = *running_processes(self.present), *self._volumes.running_in_containers()
+        return list(dict.fromkeys(found))
+
     def _folders(self, notes: list[str], *, after_reset: bool) -> list[str]:
         if not self._request.has_gateways:
             return []
         manifest, as_copy = self._backup[1], self._request.as_copy
         return restored_folders(
-            self.config, manifest, notes.append, as_copy=as_copy, after_reset=after_reset
+            self.config,
+            manifest,
+            notes.append,
+            as_copy=as_copy,
+            after_reset=after_reset,
+            volumes=self._volumes,
         )
 
     def _find_source(self) -> None:
@@ -306,8 +334,15 @@ class _Restore:
     def _names(self) -> list[str]:
         return [*(f"node-{each}" for each in self._nodes), *self._gateways]
 
-    def size(self) -> int:
-        return bytes_needed(self.config, self._source.manifest, self._nodes, self._gateways)
+    def folders(self) -> list[Config]:
+        """The configuration with each data folder that the restore changes."""
+        return [own for own, _ in self._volumes.divided(self._names())]
+
+    def sizes(self) -> list[tuple[Path, int]]:
+        return [
+            (self._volumes.folder(name), bytes_needed(self.config, self._source.manifest, name))
+            for name in self._names()
+        ]
 
     def losses(self) -> list[str]:
         config, request, manifest = self.config, self._request, self._source.manifest
@@ -315,7 +350,9 @@ class _Restore:
         if request.as_copy:
             return lines
         kept_ns = int(datetime.fromisoformat(manifest.event_time).timestamp()) * 10**9
-        undone = undone_after(config, manifest.exchange_id, manifest.event_seq, kept_ns)
+        undone = undone_after(
+            config, manifest.exchange_id, manifest.event_seq, kept_ns, self._volumes.others
+        )
         self._facts.update(undone.facts())
         lines += undone.lines(config.trading_day.time_zone)
         later = lost_by_restore(
@@ -323,6 +360,7 @@ class _Restore:
             manifest,
             lambda: None if request.wish else open_archive(config),
             is_running=self.is_running,
+            others=self._volumes.others,
         )
         told, has_lease = told_by_witness(config, manifest.exchange_id, manifest.event_seq)
         self.needs_force = has_lease and not request.force
@@ -343,7 +381,7 @@ class _Restore:
     def after_stop(self) -> None:
         """The archive and PostgreSQL have got further events since the checks."""
         try:
-            if names := joined(map(self.config.full_name, running_processes(self.present))):
+            if names := joined(map(self.config.full_name, self._running())):
                 raise BackupError(f"{names}: started again by another program. Stop it there")
             self._gateways = self._folders([], after_reset=True)
             if self.is_running and self._request.wish and self._request.wish.time == LATEST:
@@ -355,10 +393,12 @@ class _Restore:
     def carry_out(self, replaces: bool) -> tuple[dict[str, object], list[str]]:
         """Create the folders, and return the facts and the lines of the result."""
         config, identity, source, names = self.config, self.identity, self._source, self._names()
-        aside = replacing.set_data_aside(config, names) if replaces else None
-        if aside:
-            say(config.labelled(f"moved the old data to {aside}"))
-        term = restore(config, *source[:2], identity, self._nodes, self._gateways)
+        shares = self._volumes.divided(names) if replaces else []
+        places = [place for each in shares if (place := replacing.set_data_aside(*each))]
+        if aside := next(iter(places), None):
+            more = ", and likewise in each other volume" * bool(places[1:])
+            say(config.labelled(f"moved the old data to {aside}{more}"))
+        term = restore(config, *source[:2], identity, self._volumes, names)
         made = {"made": names, "term": term, "exchange_id": identity.cluster_id, "aside": aside}
         done = config.labelled(f"created {joined(names)}, as of event {source.manifest.event_seq}")
         facts = {**source.manifest.facts(), **made, **source.facts, **self._facts}

@@ -18,6 +18,7 @@ from replicated_exchange.exchange.commands.options import (
 )
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.data_files import ASIDE, PARTITIONS, process_of
+from replicated_exchange.exchange.folders.own_disks import is_taken
 from replicated_exchange.exchange.machine.processes import running_pid
 from replicated_exchange.exchange.terminal import streams
 from replicated_exchange.exchange.terminal.output import joined, report, wants_json, warn
@@ -37,16 +38,20 @@ def set_aside(
 
     PATH is a folder or file in the data folder, such as node-2 or gateway-fix, whose process is
     stopped. The command prints its size, its last event, and whether the nodes have that event.
-    Nothing is deleted: to undo the step, move it back before its process starts.
+    Nothing is deleted: to undo the step, move it back before its process starts. A folder that is
+    a mount or a link stays, and its content moves into the folder aside within it.
     """
     from replicated_exchange.cluster.tools.rescue import RescueError, stopped
     from replicated_exchange.exchange.backups import process_folders
     from replicated_exchange.exchange.backups.holdings import answering_nodes, compared, holding_of
+    from replicated_exchange.exchange.backups.manifest import BackupError
 
     data = config.data_dir.resolve()
     named = sorted({_in_data_folder(data, name) for name in names})
     paths = [path for path in named if not any(each in path.parents for each in named)]
     _check_stopped(config, (path.relative_to(data).parts[0] for path in paths))
+    with reraised(BackupError, Failed):
+        process_folders.check_movable(data, () if dry_run else paths)
     with reraised(RescueError, Failed), reraised(OSError, Failed), ExitStack() as locks:
         for top in {data / path.relative_to(data).parts[0] for path in paths}:
             if (top / "wal").is_dir():  # its node may run in another container
@@ -82,14 +87,16 @@ def set_aside(
 
 def _in_data_folder(data: Path, name: str) -> Path:
     """Raises UsageError for a path that must stay where it is."""
-    places = (each.parent.resolve() / each.name for each in (data / name, Path(name).absolute()))
+    places = (_below(data, each) for each in (data / name, Path(name).absolute()))
     inside = (each for each in places if data in each.parents and each.name != "..")
     path = next((each for each in inside if each.exists()), None)
     if path is None:
         raise click.UsageError(f"{name!r} is not a folder or file in {data}")
     top, *below = path.relative_to(data).parts
-    if top in (ASIDE, "run"):
-        raise click.UsageError(f"{name}: {top} holds no data of a process")
+    if top in (ASIDE, "run") or ASIDE in below:
+        raise click.UsageError(f"{name}: {ASIDE} and run hold no data of a process")
+    if not is_taken(path):
+        raise click.UsageError(f"{name} is empty, and stays because it has a disk of its own")
     if Path(top).match(PARTITIONS):
         raise click.UsageError(
             f"{name} belongs to another partition: add --partition {top[-1]}, and name a folder in "
@@ -106,6 +113,15 @@ def _in_data_folder(data: Path, name: str) -> Path:
             f"Name all of {top}"
         )
     return path
+
+
+def _below(data: Path, path: Path) -> Path:
+    """Resolve the links on the way to a path, apart from those that belong to the data folder."""
+    real = path.parent.resolve() / path.name
+    for link in (each for each in (*data.glob("*"), *data.glob("*/*")) if each.is_symlink()):
+        if data not in real.parents and real.is_relative_to(link.resolve()):
+            return link / real.relative_to(link.resolve())
+    return real
 
 
 def _check_stopped(config: Config, folders: Iterable[str]) -> None:

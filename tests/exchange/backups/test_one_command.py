@@ -89,6 +89,36 @@ def test_one_command_replaces_a_running_exchange_and_no_slip_does(tmp_path):
         typed(config, "down")
 
 
+@pytest.mark.long
+@pytest.mark.processes
+def test_up_advises_a_rescue_of_a_running_exchange_which_is_one_command(tmp_path):
+    changes = CALM | {"addresses.operations": "[]"}
+    config = load(write_exchange_folder(tmp_path, free_base_port(), changes))
+    try:
+        typed(config, "up", "--detach")
+        assert "needs no rescue" in typed(config, "recovery", "rescue", "--yes", code=1)
+        lost = {name: lifecycle.own_pids(config)[name] for name in NODES[:2]}
+        assert lifecycle.stop(lost, scaled(60)) == {}
+        for name in lost:
+            shutil.rmtree(config.data_dir / name)
+        for _ in range(2):  # the first one starts the nodes
+            assert "`exchange recovery rescue`" in typed(config, "up", code=4)
+        pids = lifecycle.own_pids(config)
+        assert "STOP exchange" in typed(config, "recovery", "rescue", answer="n", code=1)
+        assert lifecycle.own_pids(config) == pids
+
+        said = typed(config, "recovery", "rescue", answer="y")
+        assert said.count("[y/N]") == 1
+        assert said.endswith("until you run `exchange recovery confirm-restore`\n")
+        typed(config, "recovery", "confirm-restore", "--yes")
+
+        lifecycle.stop({"node-1": lifecycle.own_pids(config)["node-1"]}, scaled(60))
+        shutil.rmtree(config.data_dir / "node-1")
+        typed(config, "up")  # one empty node needs no operator
+    finally:
+        typed(config, "down")
+
+
 async def with_backup(folder, changes=None, **options):
     """A stopped exchange, and its backup."""
     async with started(new_embedded_exchange(folder / "x", changes, **options), *NODES) as exchange:
