@@ -269,7 +269,7 @@ COMMANDS = {
     "recovery end-quarantine": ("replicated_exchange.exchange.commands.recovery.quarantine", "Carry out quarantined commands again from now on."),
     "recovery quarantine": ("replicated_exchange.exchange.commands.recovery.quarantine", "Let the nodes reject a command that stops them all."),
     "recovery replay": ("replicated_exchange.exchange.commands.cluster.inspection", "Rebuild a state from the folder of a node, or from an archive."),
-    "recovery rescue": ("replicated_exchange.exchange.commands.cluster.maintenance", "Create another node from a surviving node's folder."),
+    "recovery rescue": ("replicated_exchange.exchange.commands.recovery.rescue", "Continue from a surviving node, when most disks are destroyed."),
     "recovery restore-keys": ("replicated_exchange.exchange.commands.recovery.keys", "Put saved keys back, after the loss of a disk."),
     "recovery save-keys": ("replicated_exchange.exchange.commands.recovery.keys", "Save the keys that no backup has."),
     "recovery set-aside": ("replicated_exchange.exchange.commands.recovery.set_aside", "Show what a folder holds, and move it to DATA/aside."),
