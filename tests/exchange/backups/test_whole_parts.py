@@ -93,6 +93,21 @@ async def test_a_damaged_snapshot_is_taken_from_another_node(tmp_path, notes, mo
     assert "no problem found" in await exchange.output("verify", tmp_path / "b")
 
 
+@embedded
+async def test_the_node_repairs_what_a_backup_of_it_alone_has_found(tmp_path):
+    async with started(exchange := new_embedded_exchange(tmp_path / "x"), *NODES):
+        await exchange.verb("cluster", "snapshot")
+        folder = exchange.config.data_dir / "node-1"
+        flip(min((folder / "events").iterdir()))
+        refusal = await exchange.refusal("backup", tmp_path / "b", "--node", 1)
+        assert ("DAMAGED" in refusal, "lacks the events" in refusal) == (True, True)
+        await exchange.until(lambda: not (folder / "damage-events").exists(), "it is repaired")
+        facts = await exchange.verb("backup", tmp_path / "c", "--node", 1)
+    assert (facts["damaged"], facts["unknown"]) == ([], [])
+    assert [*folder.glob("damaged/*")]
+    assert not [*tmp_path.glob("c/**/damaged")]
+
+
 def node_with(tmp_path, number, first, *, leads=False, note=""):
     """A node with one file for each event from `first` to 5."""
     folder = tmp_path / f"node-{number}"
