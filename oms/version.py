@@ -313,6 +313,9 @@ class Rules:
         """A command waits for what it needs, and large work continues in later entries."""
         self.ignores_outdated_prices = since_5
         """The prices in a BustTrades are not used if they count trades that the day has not."""
+        self.records_outside_payments = since_8
+        """BookAgain repeats buy-ins and sell-outs, and the refusal of a payout after a loss names
+        the command for one that has been made."""
         self.partitions_record_losses = since_7
         """The release of a new log counts as a loss of history, and each partition learns of the
         unconfirmed losses of the others."""

@@ -70,7 +70,9 @@ class UserAccess(ServiceAccess):
             "code_ranking",
         }
     )
-    queries_hidden_from_page = frozenset({"users", "named_users", "linked_users"})
+    queries_hidden_from_page = frozenset(
+        {"users", "named_users", "credential_digests", "linked_users"}
+    )
     page_commands = frozenset(
         kind for kind, each in DECLARED.items() if each.senders & (Sender.PAGE | Sender.COMPLIANCE)
     )

@@ -61,6 +61,21 @@ class FullBookAgain(BookAgain):
     cancels: tuple[tuple[int, int, str, str, int], ...] = ()
 
 
+class RecordPayment(NamedTuple):
+    """Operator command: book a payment that was made in a lost history of which no copy is left,
+    once and whatever the account can afford. `reason` is the BookingReason of a deposit, a
+    withdrawal, a delivery out, a buy-in or a sell-out. `size` is the cash, or the shares of
+    `symbol`, each at `price`. Answered by AccountBooked or CommandRefused."""
+
+    kind: int
+    reason: int
+    account: str
+    size: int
+    symbol: str
+    price: int
+    reference: str
+
+
 class SetPaymentLimit(NamedTuple):
     """Operator command: set the value above which a deposit, a withdrawal, a transfer or a delivery
     needs `force`, in 1/10,000. 0 is no limit."""

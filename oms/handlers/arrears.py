@@ -102,7 +102,7 @@ def refusal_of_sell_out(name: str, symbol: str, quantity: int, unpaid: int) -> s
     return f"{facts}: a sell-out of {quantity:,} would be more than that"
 
 
-def sell_out(state: ExchangeState, command: SellOut) -> list[Event]:
+def sell_out(state: ExchangeState, command: SellOut, note: str = "") -> list[Event]:
     """It counts at once, so that the same shares cannot be sold twice."""
     symbol = command.symbol
     if (debt := state.arrears.debts.get(command.account)) and symbol in debt.purchases:
@@ -112,5 +112,5 @@ def sell_out(state: ExchangeState, command: SellOut) -> list[Event]:
     )
     return [
         wire.whole(sold),
-        *book_close_out(state, command, BookingReason.SELL_OUT, -command.quantity),
+        *book_close_out(state, command, BookingReason.SELL_OUT, -command.quantity, note),
     ]

@@ -83,7 +83,11 @@ from replicated_exchange.oms.trading.payments import (
     refusal_by_total,
     remember_correction,
 )
-from replicated_exchange.oms.trading.payouts import refusal_by_block, refusal_of_deliveries
+from replicated_exchange.oms.trading.payouts import (
+    refusal_by_block,
+    refusal_by_loss,
+    refusal_of_deliveries,
+)
 from replicated_exchange.oms.trading.settlement_cash import note_loan
 from replicated_exchange.oms.trading.settlement_fails import note_buy_in
 from replicated_exchange.oms.wire import filled
@@ -367,7 +371,7 @@ def lend(state: ExchangeState, command: LendShares) -> list[Event]:
 def check_close_out(state: ExchangeState, command: BuyIn | SellOut, what: str) -> None:
     """Check the fields of a buy-in or a sell-out."""
     quantity = command.quantity
-    refuse_if(state.lost_history.refusal())
+    refuse_if(refusal_by_loss(state))
     ledger = ledger_of(state)
     account = find("account", command.account, ledger.accounts)
     security = find("instrument", command.symbol, ledger.securities)
@@ -384,14 +388,24 @@ def check_close_out(state: ExchangeState, command: BuyIn | SellOut, what: str) -
     _check_new(state, command)
 
 
+def is_closed_out(state: ExchangeState, command: BuyIn | SellOut) -> bool:
+    """Whether its reference is booked. Raises RefusedError if that has other values."""
+    key, content = _identity(state, command)
+    if state.clearing.references.get(key) == content:
+        return True
+    _check_new(state, command)
+    return False
+
+
 def book_close_out(
-    state: ExchangeState, command: BuyIn | SellOut, reason: BookingReason, bought: int
+    state: ExchangeState, command: BuyIn | SellOut, reason: BookingReason, bought: int, note: str
 ) -> list[Event]:
     ledger = ledger_of(state)
     state.clearing.remember(*_identity(state, command))
     position = ledger.accounts[command.account].position_in(ledger.securities[command.symbol])
+    amount = -bought * command.price
     booked = book_like_a_trade(
-        state, position, reason, bought, -bought * command.price, note=command.reference
+        state, position, reason, bought, amount, note=note or command.reference
     )
     return [*booked, *report_positions(state, [position])]
 
@@ -410,7 +424,7 @@ def check_buy_in(state: ExchangeState, command: BuyIn) -> None:
         raise RefusedError(f"{facts}: a buy-in of {command.quantity:,} would be more than that")
 
 
-def buy_in(state: ExchangeState, command: BuyIn) -> list[Event]:
+def buy_in(state: ExchangeState, command: BuyIn, note: str = "") -> list[Event]:
     return [
         wire.whole(
             SharesBoughtIn(
@@ -422,7 +436,7 @@ def buy_in(state: ExchangeState, command: BuyIn) -> list[Event]:
                 command.price,
             )
         ),
-        *book_close_out(state, command, BookingReason.BUY_IN, command.quantity),
+        *book_close_out(state, command, BookingReason.BUY_IN, command.quantity, note),
         *note_buy_in(state, command.account, command.symbol, command.quantity),
     ]
 

@@ -27,6 +27,7 @@ from replicated_exchange.oms.commands import (
     FullBustTrades,
     LendShares,
     LocateShares,
+    RecordPayment,
     SellOut,
     SplitShares,
     TransferAssets,
@@ -175,6 +176,8 @@ def _names_shares_of(waiting: Record, symbol: str) -> bool:
             return any(named == symbol for _, named, *_ in waiting.positions)
         case BookAgain():
             return any(LostPayment(*row).symbol == symbol for row in waiting.payments)
+        case RecordPayment():
+            return waiting.symbol == symbol
         case BuyIn() | SellOut() | LocateShares() | LendShares() | TransferAssets():
             return waiting.symbol == symbol
     return False

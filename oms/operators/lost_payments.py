@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from enum import StrEnum
 from typing import Any, Final, NamedTuple
 
@@ -16,13 +16,14 @@ from replicated_exchange.oms import wire
 from replicated_exchange.oms.accounts.limits import Scope
 from replicated_exchange.oms.audience import Audience
 from replicated_exchange.oms.commands import (
-    BookAgain,
+    BuyIn,
     Command,
     CommandKind,
     FullAdjustCash,
     FullBookAgain,
     FullTransferAssets,
     ReverseBooking,
+    SellOut,
 )
 from replicated_exchange.oms.events import BookingReason, Event
 from replicated_exchange.oms.handlers.accounts import (
@@ -32,7 +33,9 @@ from replicated_exchange.oms.handlers.accounts import (
     ledger_of,
     refuse_if,
 )
+from replicated_exchange.oms.handlers.arrears import sell_out
 from replicated_exchange.oms.handlers.bookings import check_reversal, reverse_booking, transfer_note
+from replicated_exchange.oms.handlers.clearing import buy_in, is_closed_out
 from replicated_exchange.oms.operators.clearing import is_correction_of, movement_text
 from replicated_exchange.oms.operators.declaration import OperatorCommand
 from replicated_exchange.oms.operators.lost_cancels import (
@@ -42,7 +45,7 @@ from replicated_exchange.oms.operators.lost_cancels import (
 )
 from replicated_exchange.oms.operators.payments import Payment
 from replicated_exchange.oms.operators.settings import table_text
-from replicated_exchange.oms.price import format_exactly
+from replicated_exchange.oms.price import HIGHEST_PRICE, format_exactly
 from replicated_exchange.oms.state.exchange_state import ExchangeState
 from replicated_exchange.oms.trading import payments
 from replicated_exchange.oms.trading.account_descriptions import report_positions
@@ -60,8 +63,12 @@ REASONS: Final[dict[int, str]] = {
     BookingReason.REVERSAL: "reversal",
     BookingReason.CORRECTION: "correction",
     BookingReason.WRITE_OFF: "write-off",
+    BookingReason.BUY_IN: "buy-in",
+    BookingReason.SELL_OUT: "sell-out",
 }
-"""The bookings that stand for something outside the exchange."""
+"""The bookings that this command repeats. exchange/lost_events/booking_reasons.py has the rest."""
+CLOSE_OUTS: Final = BookingReason.BUY_IN, BookingReason.SELL_OUT
+FINISH_UPGRADE: Final = "run `exchange cluster upgrade --finish`, and repeat this command"
 FIRST_DEPOSIT: Final = "first deposit"
 """The note of the payment that stands for the opening cash of an account."""
 NO_ORDERS: Final = "no orders"
@@ -84,7 +91,8 @@ class Standing(StrEnum):
 class LostPayment(NamedTuple):
     """A row of BookAgain: booking `number`, which was event `event_seq`. It adds `amount`,
     `quantity` and `cost` to `account`, and takes them from the `target` of a transfer. A fill at a
-    venue is a correction with both shares and cash, and has no number."""
+    venue is a correction with both shares and cash, and has no number. A payment of which no event
+    is known has 0 for both numbers."""
 
     event_seq: int
     number: int
@@ -101,7 +109,7 @@ class LostPayment(NamedTuple):
 
     @property
     def is_fill(self) -> bool:
-        return not self.number
+        return not self.number and self.reason == BookingReason.CORRECTION
 
     @property
     def is_first_deposit(self) -> bool:
@@ -117,9 +125,21 @@ class LostPayment(NamedTuple):
         if self.is_fill:
             return f"{self.note}: {text} for {format_exactly(abs(self.amount))}"
         what = REASONS[self.reason] + f" of booking {self.reverses}" * bool(self.reverses)
+        if self.reason in CLOSE_OUTS:
+            text += f" for {format_exactly(abs(self.amount))}"
         what = FIRST_DEPOSIT if self.is_first_deposit else what
         text += f" to {self.target}" * bool(self.target)
         return f"{what}: {text}" + f", reference {self.reference!r}" * bool(self.reference)
+
+    def close_out(self) -> BuyIn | SellOut | None:
+        """The buy-in or the sell-out as its sender would repeat it."""
+        if self.reason not in CLOSE_OUTS or not self.quantity:
+            return None
+        shares, price = abs(self.quantity), -self.amount // self.quantity
+        terms = self.account, self.symbol, shares, price, self.reference
+        if self.reason == BookingReason.BUY_IN:
+            return BuyIn(CommandKind.BUY_IN, *terms)
+        return SellOut(CommandKind.SELL_OUT, *terms)
 
     def command(self) -> Command:
         """The payment or the write-off as its sender would repeat it; otherwise ()."""
@@ -145,6 +165,8 @@ class LostPayment(NamedTuple):
         return wire.up_to(transfer, "reference")
 
     def with_origin(self, note: str) -> str:
+        if not self.event_seq:
+            return note
         booking = f", booking {self.number}" * bool(self.number)
         return f"{note}{' ' * bool(note)}(lost event {self.event_seq}{booking})"
 
@@ -191,6 +213,18 @@ def _halves(lost: LostPayment) -> list[tuple[str, int]]:
     return [(lost.account, 1), *([(lost.target, -1)] if lost.target else [])]
 
 
+def _moves_as_its_reason_says(lost: LostPayment) -> bool:
+    if close_out := lost.close_out():
+        return (
+            0 < close_out.price <= HIGHEST_PRICE
+            and lost.amount == -lost.quantity * close_out.price
+            and (lost.quantity > 0) == (lost.reason == BookingReason.BUY_IN)
+        )
+    if not lost.number:
+        return lost.is_fill and bool(lost.symbol)
+    return lost.reason not in CLOSE_OUTS and bool(lost.symbol) != bool(lost.amount)
+
+
 def _is_valid(lost: LostPayment) -> bool:
     words = lost.note + lost.reference
     has_shares = bool(lost.symbol)
@@ -201,11 +235,7 @@ def _is_valid(lost: LostPayment) -> bool:
         and (lost.reason == BookingReason.TRANSFER) == bool(lost.target)
         and lost.account != lost.target
         and lost.reason not in (_OF_CASH if has_shares else _OF_SHARES)
-        and (
-            has_shares and lost.reason == BookingReason.CORRECTION
-            if lost.is_fill
-            else has_shares != bool(lost.amount)
-        )
+        and _moves_as_its_reason_says(lost)
         and words.isascii()
         and words.isprintable()
         and len(words) <= _LONGEST_NOTE
@@ -216,7 +246,7 @@ def _is_due(state: ExchangeState, lost: LostPayment) -> bool:
     """False if an operator has repeated it. Raises RefusedError if it cannot be booked."""
     if not _is_valid(lost):
         raise RefusedError("its values are not those of a payment: book it by hand")
-    ledger = ledger_of(state)
+    ledger_of(state)
     if lost.reason == BookingReason.REVERSAL:
         reversal = _reversal(state, lost)
         if (booking := state.bookings.reversible.get(reversal.number)) is None:
@@ -227,7 +257,13 @@ def _is_due(state: ExchangeState, lost: LostPayment) -> bool:
         if not booking.reversed_by:
             check_reversal(state, reversal)
         return not booking.reversed_by
-    if command := lost.command():
+    if close_out := lost.close_out():
+        if not state.rules.records_outside_payments:
+            raise RefusedError(FINISH_UPGRADE)
+        # Without a reference, equal ones of two lost days would pass for one.
+        if lost.reference and is_closed_out(state, close_out):
+            return False
+    elif command := lost.command():
         if payments.is_booked(state, command):
             return False
         refuse_if(payments.refusal_by_reference(state, command))
@@ -236,6 +272,13 @@ def _is_due(state: ExchangeState, lost: LostPayment) -> bool:
             f"the exchange knows reference {lost.reference!r}: import its file again with that "
             "reference, which books only the missing rows"
         )
+    check_bounds(state, lost)
+    return True
+
+
+def check_bounds(state: ExchangeState, lost: LostPayment) -> None:
+    """Raise RefusedError unless the ledger can count the payment."""
+    ledger = ledger_of(state)
     for name, sign in _halves(lost):
         if name not in ledger.accounts:
             raise RefusedError(no_account(name))
@@ -245,7 +288,6 @@ def _is_due(state: ExchangeState, lost: LostPayment) -> bool:
             if is_large or payments.lacks_room(state, ledger.accounts[name], asset, sign * amount):
                 raise RefusedError(f"{name} cannot count that much: check the amount")
             refuse_if(payments.refusal_by_total(state, asset, 0 if lost.target else amount))
-    return True
 
 
 def standing_of(state: ExchangeState, lost: LostPayment) -> str:
@@ -319,16 +361,23 @@ def _book_again(state: ExchangeState, command: FullBookAgain) -> list[Event]:
     for lost in map(LostPayment._make, command.payments):
         if standing_of(state, lost) == Standing.OPEN:
             first = state.bookings.last_number + 1
-            events += _book(state, lost, first)
+            events += book_payment(state, lost)
             state.payments.keep_reference(_booked_key(lost.number, lost.event_seq), b"", first)
     return events
 
 
-def _book(state: ExchangeState, lost: LostPayment, first: int) -> list[Event]:
+def book_payment(state: ExchangeState, lost: LostPayment) -> list[Event]:
+    """Book it, whatever the account can afford, and remember its reference."""
     ledger, reason = ledger_of(state), BookingReason(lost.reason)
+    first = state.bookings.last_number + 1
     if reason == BookingReason.REVERSAL:
         return reverse_booking(state, _reversal(state, lost))
     security, note = ledger.securities.get(lost.symbol), lost.reference or lost.note
+    match lost.close_out():
+        case BuyIn() as bought:
+            return buy_in(state, bought, lost.with_origin(note))
+        case SellOut() as sold:
+            return sell_out(state, sold, lost.with_origin(note))
     if security is not None and lost.is_fill:
         position = ledger.accounts[lost.account].position_in(security)
         moved = reason, lost.quantity, lost.amount
@@ -371,11 +420,15 @@ def _rows(state: ExchangeState, command: FullBookAgain) -> Iterator[str]:
     yield from (f"lost event {each.event_seq}, {each.describe()}" for each in cancels)
 
 
-def _repeats(done: BookAgain, waiting: Record) -> bool:
+def is_made_by(booked: Iterable[LostPayment], waiting: Record) -> bool:
     """A proposal that was approved in the lost part waits again after a restore."""
     wanted = payments.payments_in(waiting) if isinstance(waiting, Payment) else []
     reference = waiting.reference if isinstance(waiting, Payment) else ""
-    for lost in map(LostPayment._make, done.payments):
+    for lost in booked:
+        if close_out := lost.close_out():
+            if close_out == waiting:
+                return True
+            continue
         amount = (lost.quantity or lost.amount) * (-1 if lost.target else 1)
         is_equal = (lost.account, lost.target, lost.symbol, amount) in wanted
         if is_equal and reference in ("", lost.reference):
@@ -394,7 +447,7 @@ COMMANDS: Final = (
         audience=Audience.STAFF,  # an event that is left out may be a KYC finding
         check=_check,
         rows=_rows,
-        overtakes=_repeats,
+        overtakes=lambda done, waiting: is_made_by(map(LostPayment._make, done.payments), waiting),
         is_idempotent=True,
     ),
 )

@@ -32,6 +32,7 @@ _BY_KIND: Final[dict[int, Needs]] = {
     Kind.ADJUST_POSITIONS: Needs(_SOME),
     Kind.TRANSFER_ASSETS: Needs(_SOME),
     Kind.BOOK_AGAIN: Needs(_SOME),
+    Kind.RECORD_PAYMENT: Needs(_SOME),
     Kind.REVERSE_BOOKING: Needs(_SOME),
     Kind.SET_ACCOUNT_TYPES: Needs(_SOME),
     Kind.ADD_TEAMS: Needs(_SOME),

@@ -29,18 +29,33 @@ from replicated_exchange.oms.state.exchange_state import ExchangeState
 from replicated_exchange.oms.trading.payments import (
     has_same_reference,
     payment_in,
+    payments_in,
     warnings_about,
 )
 from replicated_exchange.oms.wire import Record
 
 Payment: TypeAlias = FullAdjustCash | FullAdjustPositions | FullTransferAssets
 
+_OF_PAYOUTS: Final = (
+    CommandKind.REVERSE_BOOKING,
+    CommandKind.LEND_SHARES,
+    CommandKind.BUY_IN,
+    CommandKind.SELL_OUT,
+    CommandKind.SETTLE,
+)
 _LIMIT: Final = Field("limit", lower_limit_is_safer, format_exactly)
 
 
 def guards_text(command: Payment) -> str:
     reference = f" --reference {command.reference!r}" if command.reference else ""
     return reference + " --force" * bool(command.force)
+
+
+def may_pay_out(command: Command) -> bool:
+    """Whether the nodes refuse it while they wait for the confirmation of a loss."""
+    if command[0] in _OF_PAYOUTS:
+        return True
+    return any(each.target or each.amount < 0 for each in payments_in(command))
 
 
 def has_reference(command: Payment) -> bool:

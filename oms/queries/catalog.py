@@ -132,6 +132,7 @@ PROPOSAL: Query[answers.Proposal | None, int] = Query("proposal", Where.OF_PROPO
 USERS: Query[tuple[answers.Rows, int], str, int] = Query("users", Where.HOME)
 CREDENTIALS: Query[tuple[answers.Rows, int], str, int] = Query("credentials", Where.HOME)
 NAMED_USERS: Query[answers.Rows, *Names] = Query("named_users", Where.HOME)
+CREDENTIAL_DIGESTS: Query[answers.Rows, *Names] = Query("credential_digests", Where.HOME)
 LINKED_USERS: Query[answers.Rows, str, str] = Query("linked_users", Where.HOME)
 ACTIVE_USERS: Query[Sequence[tuple[str, str, int]], str, *Names] = Query("active_users", Where.HOME)
 OFFICERS: Query[Sequence[tuple[str, str, int]], str, *Names] = Query("officers", Where.HOME)

@@ -79,6 +79,7 @@ from replicated_exchange.oms.queries.standing import (
     web_gateways,
 )
 from replicated_exchange.oms.queries.users import (
+    credential_digests,
     credentials_page,
     linked_users,
     named_users,
@@ -152,6 +153,7 @@ OPERATOR_QUERIES: Final[dict[str, Callable[..., Any]]] = dict(
         catalog.ACCOUNT.answered_by(account_facts),
         catalog.ACCOUNT_ROWS.answered_by(account_rows),
         catalog.USERS.answered_by(users_page),
+        catalog.CREDENTIAL_DIGESTS.answered_by(credential_digests),
         catalog.NAMED_USERS.answered_by(named_users),
         catalog.LINKED_USERS.answered_by(linked_users),
         catalog.FOUND_ACCOUNTS.answered_by(found_accounts),

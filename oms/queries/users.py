@@ -7,6 +7,7 @@ from functools import partial
 from itertools import chain
 from typing import Any
 
+from replicated_exchange.oms.credentials import users_without_secrets
 from replicated_exchange.oms.events.users import TO_OPERATIONS_PAGES, TO_WEB_GATEWAYS
 from replicated_exchange.oms.handlers.users import without_hashes
 from replicated_exchange.oms.state.exchange_state import ExchangeState
@@ -52,6 +53,12 @@ def users_page(state: ExchangeState, text: str, first: int) -> Steps[tuple[Rows,
 def named_users(state: ExchangeState, *names: str) -> Rows:
     """Those of these users who exist, without their hashes."""
     return [*map(_shown, filter(None, map(state.users.get, names[:USERS_PER_PAGE])))]
+
+
+def credential_digests(state: ExchangeState, *names: str) -> Rows:
+    """The same with the stand-ins of their secrets, which the archive has too."""
+    users = filter(None, map(state.users.get, names[:USERS_PER_PAGE]))
+    return [*users_without_secrets([user.row() for user in users])]
 
 
 def linked_users(state: ExchangeState, issuer: str, subject: str) -> Rows:

@@ -6,6 +6,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from typing import Any, Final
 
 CONFIRM: Final = "`exchange recovery confirm-restore`"
+RECORD: Final = "`exchange recovery record-payment`"
 _TABLES: Final = ("gaps", "halted", "calls", "set_states", "uncompared", "elsewhere", "unlisted")
 
 

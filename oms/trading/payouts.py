@@ -13,6 +13,7 @@ from replicated_exchange.oms.accounts.ledger import AccountState, Position
 from replicated_exchange.oms.accounts.limits import AccountType
 from replicated_exchange.oms.price import format_amount, format_due
 from replicated_exchange.oms.state.exchange_state import ExchangeState
+from replicated_exchange.oms.state.lost_history import RECORD
 from replicated_exchange.oms.trading.credit import (
     refusal_of_payout,
     refusal_of_removal,
@@ -26,9 +27,16 @@ def are_payouts_blocked(state: ExchangeState, name: str) -> bool:
     return name in state.bookings.blocks or state.kyc.of(name).blocks_payouts
 
 
+def refusal_by_loss(state: ExchangeState) -> str:
+    lost = state.lost_history
+    if lost.gaps and state.rules.records_outside_payments:
+        return f"{lost.refusal()}. If this one has been made already, book it with {RECORD}"
+    return lost.refusal()
+
+
 def refusal_by_block(state: ExchangeState, name: str) -> str:
     if state.lost_history.waits:
-        return state.lost_history.refusal()
+        return refusal_by_loss(state)
     if state.kyc.of(name).blocks_payouts:  # an operator may pass this text on to the member
         return (
             f"payouts of {name} are blocked: `exchange compliance kyc show {name}` gives the cause"

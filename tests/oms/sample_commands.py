@@ -224,6 +224,7 @@ SAMPLES = {
     57: (57, 2),
     58: (58, 1, True),
     59: (CommandKind.QUERY_POSITIONS, "S1", 1, "R1", ""),
+    93: (93, 3, "ACC1", 4_000_0000, "", 0, "W3"),
     94: (94, ((7, 3, 6, "ACC1", 0, "AAPL", -5, -500_0000, "ACC2", 0, "T1", "rent"),), (9,)),
     95: (CommandKind.TRANSFER_ASSETS, "ACC1", "ACC2", 1_0000, "", 0, "rent"),
     96: (96, 1, False),

@@ -126,6 +126,10 @@ TEXTS: dict[int, tuple[tuple[Any, ...], str]] = {
     CommandKind.START_LEDGER: ((0, 9), "risk start"),
     CommandKind.SET_ACCOUNT_TYPES: ((1,), "accounts type (1 row)"),
     CommandKind.BOOK_AGAIN: ((2, 0), "recovery confirm-restore (2 rows)"),
+    CommandKind.RECORD_PAYMENT: (
+        (19, "ACC1", 40, "AAPL", 21_0000, "B-1"),
+        "recovery record-payment buy-in ACC1 40 --symbol AAPL --price 21.00 --reference 'B-1'",
+    ),
     CommandKind.SET_PAYMENT_LIMIT: ((500_0000,), "accounts payment-limit 500.00"),
     CommandKind.CORRECT_DIVIDEND: (
         ("AAPL", 3, 25_000_000, 0, 2027_01_12, False),
