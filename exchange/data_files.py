@@ -164,7 +164,7 @@ KINDS: Final = (
         "the trading time and the outages that the leaders have counted",
         ("node-*/availability",),
         Format.UNCHECKED,
-        *(Backup.LEFT_OUT, Restore.ABSENT, Rescue.COPIED, Reset.SET_ASIDE),
+        *(Backup.OF_ONE_NODE, Restore.WRITTEN, Rescue.COPIED, Reset.SET_ASIDE),
     ),
     Kind(
         "the record of recent elections",

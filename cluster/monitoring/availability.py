@@ -12,7 +12,7 @@ from __future__ import annotations
 
 import os
 import struct
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from functools import partial
 from pathlib import Path
 from typing import Any, Final, Literal, Protocol
@@ -29,9 +29,11 @@ from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.node_status import AvailabilityFacts, CountedTime
 from replicated_exchange.cluster.replication.upgrades import Upgrades
 from replicated_exchange.cluster.runtime import Runtime, Timer
+from replicated_exchange.cluster.server.small_files import write_file
 from replicated_exchange.cluster.service import Service
 from replicated_exchange.cluster.settings import NodeSettings
 
+FILE_NAME: Final = "availability"
 NO_LEADER: Final = "no-leader"
 SILENT_S: Final = 2.0
 """A leader or a client that works is heard more often than this."""
@@ -91,7 +93,7 @@ class Availability:
 
     def __init__(self, core: Core, runtime: Runtime, objective: Objective | None) -> None:
         self._core, self._runtime, self._objective = core, runtime, objective
-        self._path = core.settings.data_dir / "availability"
+        self._path = core.settings.data_dir / FILE_NAME
         self._tally = self._written = None if objective is None else _read(self._path)
         self._shown: Tally | None = None
         """The newest tally that no other one will correct. Prometheus takes a counter that falls
@@ -242,6 +244,30 @@ class Availability:
         self._is_writing, self._has_warned = False, error is not None
 
 
+def restored_tally(saved: Path, old_folders: Iterable[Path], since_ns: int) -> Tally | None:
+    """The tally for the nodes of a restore: the newest one in the nodes' old folders, or else the
+    one that is `saved` in the folder of a backup from `since_ns`.
+
+    The first leader counts the time since a tally as an outage. That is right only for the last one
+    of the old nodes, because the exchange may have worked for long after its backup."""
+    first = _read(saved / FILE_NAME)
+    old = filter(None, (_read(each / FILE_NAME) for each in old_folders))
+    later = [each for each in old if each.time_ns >= (first.time_ns if first else since_ns)]
+    if later:
+        return max(later, key=lambda each: each.time_ns)
+    return first and replace(first, time_ns=system.time_ns())
+
+
+def write_tally(folder: Path, tally: Tally) -> None:
+    """Give a node's new folder its tally. Raises OSError."""
+    write_file(folder / FILE_NAME, _encoded(tally))
+
+
+def _encoded(tally: Tally) -> bytes:
+    body = msgspec.msgpack.encode(tally)
+    return _HEAD.pack(crc32c(body), len(body)) + body
+
+
 def _decoded(packed: bytes) -> Tally | None:
     try:
         return msgspec.msgpack.decode(packed, type=Tally)
@@ -251,9 +277,8 @@ def _decoded(packed: bytes) -> Tally | None:
 
 def _write(path: Path, tally: Tally) -> None:
     """In place and without a sync: that needs no room, and does not delay the journal."""
-    body = msgspec.msgpack.encode(tally)
     with open(os.open(path, os.O_WRONLY | os.O_CREAT, 0o600), "wb") as file:
-        file.write(_HEAD.pack(crc32c(body), len(body)) + body)
+        file.write(_encoded(tally))
 
 
 def _read(path: Path) -> Tally | None:

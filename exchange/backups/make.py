@@ -27,6 +27,7 @@ from typing import Final, NamedTuple, TypeAlias
 
 from replicated_exchange.cluster.gaps import base_of
 from replicated_exchange.cluster.machine import system
+from replicated_exchange.cluster.monitoring import availability
 from replicated_exchange.cluster.node_status import NodeStatus
 from replicated_exchange.cluster.replication.new_history import SECOND
 from replicated_exchange.cluster.snapshots.node_storage import EVENTS
@@ -769,6 +770,8 @@ class _Copier:
         self._files[name] = self._container.move(
             self._container.scratch / snapshot_name(index), name
         )
+        with suppress(FileNotFoundError):  # a node writes it once there has been trading time
+            self._copy(node.folder / availability.FILE_NAME, f"{NODE}/{availability.FILE_NAME}")
         next_message = int(header.derived[SINK_NAME]["next_sequence_number"])
         ends = {EVENT_PART: header.next_event_seq, COMMAND_PART: index + 1, FEED_PART: next_message}
         self._add_day_files(copies, node, ends)

@@ -24,6 +24,7 @@ from typing import Final
 
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.members.identity import Identity
+from replicated_exchange.cluster.monitoring.availability import restored_tally, write_tally
 from replicated_exchange.cluster.replication.member_view import configured_membership
 from replicated_exchange.cluster.replication.new_history import (
     term_after_restore,
@@ -62,6 +63,7 @@ from replicated_exchange.exchange.config.settings import (
     node_settings,
 )
 from replicated_exchange.exchange.connections.nodes import Nodes
+from replicated_exchange.exchange.folders.exchange_ids import node_folders_of
 from replicated_exchange.exchange.folders.own_disks import discard, is_taken
 from replicated_exchange.exchange.machine.processes import running_pid, unfinished_restore
 from replicated_exchange.exchange.service.replicated import ExchangeService
@@ -161,6 +163,13 @@ def restore(
         replica.membership_index = 0
     header = header._replace(term=term_of_restored_entry(manifest.restore_term))
     term = term_after_restore(header.term, int(system.time()))
+    tally = None
+    if identity.cluster_id == manifest.exchange_id:  # a copy counts its own time
+        data_folders = (each.data_dir for each in volumes.all)
+        old_folders = [
+            one for data in data_folders for one in node_folders_of(data, manifest.exchange_id)
+        ]
+        tally = restored_tally(backup / NODE, old_folders, header.time_ns)
     session = moldudp64.session_field(config.marketdata.feed_session)
 
     def stage_node(folder: Path, node_id: int) -> None:
@@ -168,6 +177,8 @@ def restore(
         SnapshotStore(_DISK, folder / "snapshots").write(header, replica.snapshot_parts())
         _copy(backup, manifest, f"{NODE}/{EVENTS}", folder / EVENTS)
         _copy(backup, manifest, f"{NODE}/{SINK_NAME}", folder / SINK_NAME, session)
+        if tally is not None:
+            write_tally(folder, tally)
         become_voter(ExchangeService, folder, node_id, term, identity, config.cluster.segment_bytes)
 
     shares = volumes.divided(names)

@@ -70,6 +70,31 @@ def _exchange_with_log(folder: Path) -> str | None:
     return "" if has_events else None
 
 
+def node_folders_of(data: Path, exchange_id: str) -> list[Path]:
+    """The folders with a log of this exchange in a data folder, also those that were set aside."""
+    folders = [*data.glob("node-*"), *data.glob(f"{ASIDE}/*/node-*")]
+    return [each for each in folders if _exchange_with_log(each) == exchange_id]
+
+
+def has_had(data: Path, exchange_id: str) -> bool:
+    """Whether a process of this exchange has used a data folder."""
+    noted = [*data.glob(f"*/{FILE_NAME}"), *data.glob(f"{ASIDE}/*/*/{FILE_NAME}")]
+    if exchange_id in map(noted_exchange, noted) or node_folders_of(data, exchange_id):
+        return True
+    stores = [data / STORE_FILE, *data.glob(f"{ASIDE}/*/{STORE_FILE}")]
+    return exchange_id in map(_exchange_of_store, stores)
+
+
+def _exchange_of_store(path: Path) -> str | None:
+    """None if it has no events, or cannot be read."""
+    with suppress(sqlite3.Error, OSError):
+        if path.exists():
+            with closing(open_to_read(path)) as database:
+                for (its,) in database.execute("SELECT exchange_id FROM store WHERE event_seq > 0"):
+                    return str(its)
+    return None
+
+
 def local_log(config: Config, node_id: int) -> str:
     """Return what shows that this exchange has had a log, among the folders beside that of a node;
     "" if nothing does. `exchange reset` sets all of it aside."""
@@ -115,11 +140,8 @@ def _exchanges_of_records(config: Config) -> dict[Path, str]:
     from replicated_exchange.posttrade.archive.manifest import MANIFESTS, Damaged, decode_manifest  # noqa: PLC0415
 
     found, store, archive = {}, config.data_dir / STORE_FILE, config.archive.folder
-    with suppress(sqlite3.Error, OSError):
-        if store.exists():
-            with closing(open_to_read(store)) as database:
-                for (its,) in database.execute("SELECT exchange_id FROM store WHERE event_seq > 0"):
-                    found[store.parent] = its
+    if (its := _exchange_of_store(store)) is not None:
+        found[store.parent] = its
     with suppress(Damaged, OSError):
         is_left = not has_own_archive(config) and was_reset(config)
         if archive and not is_left and (parts := sorted(archive.glob(f"{MANIFESTS}*.json"))):

@@ -173,7 +173,7 @@ def test_machines_that_restore_their_own_node_get_the_same_one(past, tmp_path):
         system.sleep(5)
         assert invoke(*words, "--at", past.end)[0] == 0
     one, other = (files_below(tmp_path / f"{n}/data/node-{n}") for n in (1, 2))
-    names = [name for name in one if name.parts[0] != "wal"]
+    names = [name for name in one if name.parts[0] not in ("wal", "availability")]
     assert {name.suffix for name in names} == {".snapshot", ".evt", ".cmd", ".messages"}
     assert [one[name] for name in names] == [other[name] for name in names]
 

@@ -12,6 +12,7 @@ from datetime import datetime
 
 import pytest
 from support.embedded import embedded_exchange, new_embedded_exchange, started
+from support.lost_history import restore
 from support.web_lab import TWO_GATEWAYS
 
 from replicated_exchange.cluster.consensus.member import Consensus
@@ -249,3 +250,25 @@ async def test_each_partition_counts_its_own_outages(tmp_path):
         async with growth(other) as grown:
             await kill_for(5, exchange, "gateway-web-1", "gateway-web-2")
         assert grown["gateway-web"] == about(5)
+
+
+@pytest.mark.parametrize("has_old_folders", [True, False])
+async def test_a_restore_keeps_the_totals(tmp_path, has_old_folders):
+    async with embedded_exchange(tmp_path / "x") as exchange:
+        await kill_for(20, exchange, "node-1", "node-2")
+        saved = await seconds_of(exchange)
+        await exchange.verb("backup", tmp_path / "b")
+        await kill_for(40, exchange, "node-1", "node-2")
+        await asyncio.sleep(100)
+        last = await seconds_of(exchange)
+        await exchange.stop()
+        await asyncio.sleep(300)
+        if not has_old_folders:
+            shutil.rmtree(exchange.config.data_dir)
+        await restore(exchange, tmp_path / "b")
+        now = await seconds_of(exchange)
+        # Only the old folders show when the exchange stopped working.
+        before, down_s = (last, 300) if has_old_folders else (saved, 0)
+        assert saved["outage"] > 19
+        assert now["outage"] - before["outage"] == about(down_s, more=10)
+        assert now["trading"] - before["trading"] == about(down_s, more=15)
