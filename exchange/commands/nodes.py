@@ -10,11 +10,13 @@ from __future__ import annotations
 import getpass
 import os
 from collections.abc import Callable, Coroutine, Iterable, Sequence
+from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, Any, cast
 
 import click
 
+from replicated_exchange.cluster.gaps import MAY_BE_PAID
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.tools import admin
 from replicated_exchange.exchange.commands.options import EXIT_OK, ExitWith, Failed, named_partition
@@ -22,7 +24,7 @@ from replicated_exchange.exchange.commands.partition_scope import current_scope
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.config.partitions import check_against_node
 from replicated_exchange.exchange.connections.nodes import Nodes
-from replicated_exchange.exchange.terminal.output import first_lines, listed, report, say
+from replicated_exchange.exchange.terminal.output import first_lines, listed, report, say, warn
 from replicated_exchange.gateway.all_partitions import answers
 from replicated_exchange.gateway.all_partitions.nodes import AWAY, Partitions, local_number
 from replicated_exchange.oms import wire
@@ -209,6 +211,7 @@ def act(
     result as of admin.submit. The caller must look for a refusal and for a change that waits, as
     `act_or_fail` does. Side effects, such as a dropped proposal, are reported on stderr.
     `only` selects one partition, as --partition does."""
+    _check_not_paid(config, commands)
     name, why = operator_name(config), reason()
     unanswered = iter(commands)
     last: list[Event] = []
@@ -232,6 +235,28 @@ def act(
     options["is_under_way"] = TaskWatch(commands, name, why).is_under_way
     on_nodes(config, submit, *commands, operator=name, reason=why, on_answer=take_own, **options)
     return last
+
+
+def has_unheld_loss(config: Config) -> bool:
+    """Whether a partition has lost events, and cannot refuse payouts itself because a node of an
+    earlier release took part. A partition that is away pays nothing."""
+    for each in concerned(config):
+        with suppress(*AWAY):
+            if on_nodes(each, admin.unheld_loss):
+                return True
+    return False
+
+
+def _check_not_paid(config: Config, commands: Sequence[Command]) -> None:
+    from replicated_exchange.oms.operators.payments import may_pay_out
+
+    if not (any(map(may_pay_out, commands)) and has_unheld_loss(config)):
+        return
+    is_forced = click.get_current_context().params.get("force")
+    if not is_forced:
+        other_way = ". To pay before that, ask the bank and add --force" * (is_forced is not None)
+        raise Failed(MAY_BE_PAID + other_way)
+    warn(MAY_BE_PAID)
 
 
 async def _give(

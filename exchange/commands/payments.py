@@ -8,17 +8,14 @@ from typing import TYPE_CHECKING, Final, TypeAlias
 import click
 
 from replicated_exchange.cluster.errors import Unreachable
-from replicated_exchange.cluster.gaps import MAY_BE_PAID
 from replicated_exchange.cluster.machine import system
-from replicated_exchange.cluster.tools import admin
 from replicated_exchange.exchange.commands.nodes import (
     act,
     ask,
     end_if_waiting,
-    on_nodes,
     proposals_in,
 )
-from replicated_exchange.exchange.commands.options import Failed, Function, confirm, yes_option
+from replicated_exchange.exchange.commands.options import Function, confirm, yes_option
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.terminal import streams
 from replicated_exchange.exchange.terminal.output import LONGEST_LIST, say, warn
@@ -129,10 +126,6 @@ def pay(config: Config, payment: Payment, *, reference: str, force: bool, yes: b
     booked already. Raises ExitWith as `act_or_fail` does."""
     is_payout = isinstance(payment, FullTransferAssets) or payment.amount < 0
     if is_payout:
-        if on_nodes(config, admin.unheld_loss):
-            if not force:
-                raise Failed(f"{MAY_BE_PAID}. To pay before that, ask the bank and add --force")
-            warn(MAY_BE_PAID)
         await_confirmation(config)
     facts = payment_facts(config, payment, reference)
     if force or not facts["by_limit"]:  # otherwise the nodes refuse it

@@ -6,6 +6,7 @@ import re
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from contextlib import closing, suppress
 from dataclasses import dataclass, field
+from datetime import datetime
 from functools import partial
 from pathlib import Path
 from typing import Final, NamedTuple
@@ -111,8 +112,24 @@ class Copy:
         places = Path(self.place), *self.beside
         return any(each.resolve().is_relative_to(folder.resolve()) for each in places)
 
+    def may_follow(self, known: Span) -> bool:
+        """Whether it may have events after these. A folder gets none once it is set aside."""
+        aside_ns = _set_aside_ns(Path(self.place))
+        return not aside_ns or known.last_ns <= aside_ns + 2 * _SECOND_NS
+
     def covers(self, event_seq: int) -> bool:
         return not self.is_store and any(one.first <= event_seq <= one.last for one in self.spans)
+
+
+def _set_aside_ns(path: Path) -> int:
+    """The time in the name of the folder into which a command has moved this one, or 0. The times
+    of files would not do, because a copy changes them."""
+    for folder in path.parents:
+        if folder.parent.name == ASIDE:
+            with suppress(ValueError):
+                moment = datetime.strptime(folder.name.partition("-")[0], "%Y%m%dT%H%M%S%z")
+                return int(moment.timestamp()) * _SECOND_NS
+    return 0
 
 
 class _Foreign(Exception):
@@ -280,7 +297,12 @@ class _Search:
                     continue
                 shorter = (path for other, path in logs if (end[0], 0) <= other <= end)
                 # The copy of a survivor says nothing about the disk that it replaces.
-                names = (path.name for path in shorter if not is_unused_copy(path, end[0]))
+                # Nor does a node that is still fetching its log, and so has no right to vote.
+                names = (
+                    path.name
+                    for path in shorter
+                    if not is_unused_copy(path, end[0]) and (path / "wal" / "voter").exists()
+                )
                 copy.nodes = {int(n) for name in names for n in re.findall(r"^node-(\d+)", name)}
                 copy.beside = [path for _, path in logs]
                 starts = {span.first for span in copy.spans}

@@ -5,7 +5,7 @@ The numbers of events rise with time over all histories of an exchange (cluster/
 events of several lost histories and of the present one can be read as one sequence.
 
 This file selects the events, finds the lost accounts, and joins the list. The other rows come from
-payments.py, restrictions.py and logins.py. None of them does I/O.
+payments.py, corporate_actions.py, restrictions.py and logins.py. None of them does I/O.
 """
 
 from __future__ import annotations
@@ -13,6 +13,8 @@ from __future__ import annotations
 from collections.abc import Container, Iterable, Iterator, Sequence
 from typing import Final, NamedTuple
 
+from replicated_exchange.exchange.lost_events.booking_reasons import TREATMENTS, Treatment
+from replicated_exchange.exchange.lost_events.corporate_actions import actions_in
 from replicated_exchange.exchange.lost_events.decisions import Decision, carried_out, record_of
 from replicated_exchange.exchange.lost_events.items import Found, IsLost, Item, Subject, is_of_home
 from replicated_exchange.exchange.lost_events.logins import grants_in
@@ -32,7 +34,6 @@ from replicated_exchange.oms.events import (
 from replicated_exchange.oms.events.users import UsersReported
 from replicated_exchange.oms.handlers.signup import CUSTOMER_NAME
 from replicated_exchange.oms.operators.accounts import type_text
-from replicated_exchange.oms.operators.lost_payments import REASONS
 from replicated_exchange.oms.state.paper_accounts import CLOSING_NOTE, RESET_NOTE
 from replicated_exchange.oms.state.signups import BLOCK_NOTE
 from replicated_exchange.oms.trading.competition import START_NOTE
@@ -45,6 +46,8 @@ KINDS: Final = frozenset(
         EventKind.ACCOUNTS_DEFINED,
         EventKind.ACCOUNT_BOOKED,
         EventKind.CORPORATE_ACTION_APPLIED,
+        EventKind.DIVIDEND_CORRECTED,
+        EventKind.RIGHTS_EXERCISED,
         EventKind.ORDER_ROUTED,
         EventKind.ORDER_EXECUTED_AWAY,
         EventKind.EXECUTION_BUSTED,
@@ -94,7 +97,7 @@ def _is_payment(booked: AccountBooked) -> bool:
     # No bank takes part when a competition starts, or when a paper account is reset or closed.
     note, _ = note_and_mark(booked.note)
     is_play_money = booked.note.startswith(START_NOTE) or note in (RESET_NOTE, CLOSING_NOTE)
-    return booked.reason in REASONS and not is_play_money
+    return TREATMENTS[booked.reason] is Treatment.REPEATED and not is_play_money
 
 
 def items_in(
@@ -120,6 +123,7 @@ def _items_of(events: Sequence[Found], is_lost: IsLost) -> list[Item]:
     items = [
         *_accounts_in(events, is_lost),
         *payments,
+        *actions_in(events, is_lost),
         *restrictions,
         *cancels_in(events, restrictions, is_lost),
         *grants_in(decisions, is_lost),

@@ -39,8 +39,10 @@ class Subject(StrEnum):
     ACCOUNT = "account"
     PAYMENT = "payment"
     FILL = "fill at a venue"
+    CORPORATE_ACTION = "corporate action"
     STOP = "kill switch or halt"
     REVOCATION = "revocation"
+    CREDENTIALS = "replaced credentials"
     KYC = "KYC"
     ACCESS = "login or key"
 
@@ -50,6 +52,8 @@ class Obstacle(Enum):
 
     EQUAL_PAYMENT = auto()
     """An operator has booked an equal payment since the loss, so the balances probably have it."""
+    MAY_BE_BOOKED = auto()
+    """Since its loss was confirmed, the account has had bookings that may stand for it."""
     LOST_SECRET = auto()
     """The log's record of a command has no password or key, so an operator must issue a new one."""
 
@@ -71,6 +75,8 @@ class Item(NamedTuple):
     grant: Command = ()
     """The record of the command that has issued a login or key."""
     obstacle: Obstacle | None = None
+    further: tuple[Command, ...] = ()
+    """The commands that follow `command`."""
 
     @classmethod
     def of(

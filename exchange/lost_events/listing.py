@@ -24,6 +24,7 @@ from replicated_exchange.exchange.lost_events.effects import items_in
 from replicated_exchange.exchange.lost_events.items import Item
 from replicated_exchange.exchange.terminal.output import counted, first_lines, joined, time_text
 from replicated_exchange.oms.price import format_exactly
+from replicated_exchange.oms.state.lost_history import RECORD
 
 
 class ItemFacts(TypedDict):
@@ -85,13 +86,15 @@ class Undone(NamedTuple):
             yield (
                 f"NO COPY is known to have all that followed {_end_text(end, zone)}. Compare the "
                 "time after it with the bank, the venues and the KYC provider BEFORE any payout, "
-                "or give `exchange recovery confirm-restore` a copy with --copy."
+                f"and book each payment that was made with {RECORD}. Or give "
+                "`exchange recovery confirm-restore` a copy with --copy."
             )
 
     def unread_logs(self) -> list[str]:
         """The folders of nodes that cannot be read, if they may have what all other copies lack."""
-        unread = [each.place for each in self.copies if each.problem and each.beside]
-        return unread if self._open_ends() else []
+        ends = self._open_ends()
+        unread = (each for each in self.copies if each.problem and each.beside)
+        return [each.place for each in unread if any(each.may_follow(end) for end in ends)]
 
     def _open_ends(self) -> list[Span]:
         _, known_ns = self.loss.known

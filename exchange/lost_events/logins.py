@@ -1,14 +1,13 @@
 """Finds the lost users, API keys and passwords. The confirmation only lists them, because the
-records of their commands have no secrets."""
+records of their commands have no secrets. credentials.py ends those that they have replaced."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Container, Iterable, Iterator
 from typing import Final, TypeAlias
 
 from replicated_exchange.exchange.lost_events.decisions import Decision, record_of
-from replicated_exchange.exchange.lost_events.items import Found, IsLost, Item, Obstacle, Subject
-from replicated_exchange.oms import wire
+from replicated_exchange.exchange.lost_events.items import IsLost, Item, Obstacle, Subject
 from replicated_exchange.oms.commands import (
     AddUser,
     AddUserKey,
@@ -18,11 +17,8 @@ from replicated_exchange.oms.commands import (
     SetPassword,
     SetUserRole,
 )
-from replicated_exchange.oms.events import EventKind
-from replicated_exchange.oms.events.users import UsersReported
 from replicated_exchange.oms.operators.lost_payments import Standing
 from replicated_exchange.oms.operators.table import command_text
-from replicated_exchange.oms.state.users import User
 
 Grant: TypeAlias = AddUser | AddUserKey | SetPassword | LinkUser | ResetFactor | SetUserRole
 """The commands that give a user access."""
@@ -56,33 +52,13 @@ def grants_in(decisions: Iterable[Decision], is_lost: IsLost) -> list[Item]:
     return [item for items in users.values() for item in items.values()]
 
 
-def reported_users(events: Iterable[Found]) -> Iterator[tuple[Found, User]]:
-    """The state of a user after each of its changes. The events must have passed `matters`."""
-    for found in events:
-        if found.event[0] == EventKind.USERS_REPORTED:
-            row = wire.read(UsersReported, found.event).users[0]
-            yield found, User(*row)
-
-
-def own_changes(
-    lost: Iterable[Found], present: Iterable[User], others: Iterable[Item]
-) -> Iterable[Item]:
-    """The users who may have changed their passwords themselves. No operator can compare the
-    hashes, but such a change ends all logins, which raises the user's generation. A generation from
-    after the loss is higher than all lost ones, so a new password takes the user off the list."""
-    generations = {user.name: user.generation for user in present}
-    by_operators = {(item.time_ns, grant.name) for item in others if (grant := grant_of(item))}
-    items: dict[str, Item] = {}
-    for found, user in reported_users(lost):
-        if not user.password:  # the user was revoked, or logs in through an identity provider
-            items.pop(user.name, None)
-            continue
-        if user.name not in generations or user.generation <= generations[user.name]:
-            continue
-        generations[user.name] = user.generation
-        if (found.time_ns, user.name) in by_operators:
-            continue  # the list has that command already
-        text = f"{user.name} has changed the password, a second factor or the address"
-        remedy = f"the earlier one is valid again: run `exchange users password {user.name}`"
-        items[user.name] = Item.of(found, Subject.ACCESS, text).with_standing(remedy)
-    return items.values()
+def with_locks(items: Iterable[Item], locked: Container[str]) -> Iterator[Item]:
+    """The `locked` users have no password. The confirmation has taken it with the command that also
+    gives one, so that command has not made up for a lost password."""
+    for item in items:
+        grant = grant_of(item)
+        is_lacking = isinstance(grant, SetPassword) and grant.name in locked
+        if is_lacking and item.standing == Standing.DONE:
+            yield item.with_standing(_GIVE_AGAIN, Obstacle.LOST_SECRET)
+        else:
+            yield item

@@ -7,7 +7,7 @@ booking too. The list has each payment once, under the event of its first bookin
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Iterator, Sequence
+from collections.abc import Collection, Container, Iterable, Iterator, Sequence
 from typing import Final, NamedTuple, TypeAlias
 
 from replicated_exchange.exchange.lost_events.items import (
@@ -269,13 +269,38 @@ def _added_again_text(deposit: LostPayment) -> str:
 # --- payments that operators have repeated by hand ------------------------------------------------
 
 
-def with_repetitions(items: Iterable[Item], present: Iterable[Found]) -> Iterator[Item]:
+def with_repetitions(
+    items: Iterable[Item], present: Iterable[Found], doubted: Container[int] = ()
+) -> Iterator[Item]:
     """Hold back each open payment that an operator may have repeated in the present history. One
-    booking there stands for at most one lost payment."""
+    equal booking there stands for at most one lost payment.
+
+    Operators may have made up for the `doubted` events in any form, such as one sum for several. So
+    each other booking of the same account and asset holds them back."""
     items = list(items)
     lost = [item.payment for item in items if item.payment]
     repetitions = _Repetitions(lost, _booked_by_hand(present))
-    return map(repetitions.compare, items)
+    compared = [*map(repetitions.compare, items)]
+    unexplained = repetitions.unexplained()
+    for item in compared:
+        payment = item.payment if item.is_open and item.event_seq in doubted else None
+        numbers = [unexplained[each] for each in _balances_of(payment) if each in unexplained]
+        if numbers:
+            warning = (
+                f"booking {numbers[0]} or a later one may include it. If the statements show that "
+                f"none does, add --repeat {item.event_seq}"
+            )
+            yield item.with_standing(warning, Obstacle.MAY_BE_BOOKED)
+        else:
+            yield item
+
+
+def _balances_of(payment: LostPayment | None) -> list[tuple[str, str]]:
+    """The pairs of an account and a symbol ("": cash) that it changes."""
+    if payment is None:
+        return []
+    assets = [payment.symbol] * bool(payment.quantity) + [""] * bool(payment.amount)
+    return [(name, asset) for name in (payment.account, payment.target) if name for asset in assets]
 
 
 def _booked_by_hand(present: Iterable[Found]) -> list[LostPayment]:
@@ -300,6 +325,7 @@ class _Repetitions:
         self._first_deposits: dict[str, LostPayment] = {}
         """Of the lost accounts that an operator has added again."""
         self._unmatched: dict[_Movement, list[LostPayment]] = {}
+        self._lost_identities = {(each.reference, each.movement) for each in lost if each.reference}
         lost_accounts = {each.account for each in lost if each.is_first_deposit}
         for payment in new:
             if payment.is_first_deposit and payment.account in lost_accounts:
@@ -327,6 +353,16 @@ class _Repetitions:
             "another payment, book this one by hand"
         )
         return item.with_standing(warning, Obstacle.EQUAL_PAYMENT)
+
+    def unexplained(self) -> dict[tuple[str, str], int]:
+        """For each balance, the first new booking that `compare` has matched with no lost one."""
+        new = (each for equal in self._unmatched.values() for each in equal)
+        return {
+            balance: payment.number
+            for payment in sorted(new, reverse=True)
+            if (payment.reference, payment.movement) not in self._lost_identities
+            for balance in _balances_of(payment)
+        }
 
     def _may_repeat(self, new: LostPayment, lost: LostPayment) -> bool:
         """Whether two equal payments may be the same one, although no reference proves it."""

@@ -57,6 +57,7 @@ from replicated_exchange.oms.operators import outcomes
 from replicated_exchange.oms.operators.limits import limits_change
 from replicated_exchange.oms.operators.market import state_change
 from replicated_exchange.oms.operators.outcomes import TaskWatch, answer_to, result_of
+from replicated_exchange.oms.operators.payments import may_pay_out
 from replicated_exchange.oms.price import PAYMENT_DECIMALS, money_text, parse_amount
 from replicated_exchange.oms.queries import catalog
 from replicated_exchange.oms.trading.payments import LONGEST_NOTE
@@ -402,6 +403,10 @@ class Actions:
         operator = call.identity.user.name
         reason = call.body.reason.strip() if reason is None else reason
         try:
+            # `deposit` asks about a withdrawal itself, because its request can insist.
+            is_payout = command[0] != CommandKind.ADJUST_CASH and may_pay_out(command)
+            if is_payout and await admin.unheld_loss(self._nodes, tls=self._tls):
+                raise ApiError(Code.COMMAND_REFUSED, MAY_BE_PAID)
             given = await self._submit(command, operator, reason)
         except admin.Unreachable as error:
             raise ApiError(Code.EXCHANGE_AWAY, f"nothing was done: {error}") from error

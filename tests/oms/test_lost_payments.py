@@ -6,6 +6,7 @@ from support.driver import of_kind
 
 from replicated_exchange.cluster.gaps import Gap
 from replicated_exchange.cluster.replication.upgrades import Upgrades
+from replicated_exchange.exchange.lost_events.booking_reasons import TREATMENTS, Treatment
 from replicated_exchange.exchange.lost_events.copies import Copy, Loss, Span, merged, open_ends
 from replicated_exchange.exchange.lost_events.effects import (
     KINDS,
@@ -16,11 +17,11 @@ from replicated_exchange.exchange.lost_events.items import Found
 from replicated_exchange.exchange.lost_events.payments import with_repetitions
 from replicated_exchange.oms.accounts.limits import Scope, Status
 from replicated_exchange.oms.commands import CommandKind as Kind
-from replicated_exchange.oms.events import EventKind, TradingState
+from replicated_exchange.oms.events import BookingReason, EventKind, TradingState
 from replicated_exchange.oms.events.kyc import KycState
 from replicated_exchange.oms.events.table import EVENT_TYPES
 from replicated_exchange.oms.events.users import TO_WEB_GATEWAYS
-from replicated_exchange.oms.operators.lost_payments import LostPayment, standing_of
+from replicated_exchange.oms.operators.lost_payments import REASONS, LostPayment, standing_of
 from replicated_exchange.oms.state.signups import BLOCK_NOTE
 from replicated_exchange.oms.trading.payments import NOTHING_NEW, payment_facts
 
@@ -219,9 +220,104 @@ def test_shares_from_the_other_side_of_a_split_are_only_named():
     lost, now = History(1).give(shares(1)), History(2)
     lost.note(split)
     lost.give(shares(2), cash(3))
-    assert [each.is_open for each in now.items(lost)] == [True, False, True]
+    *payments, action = now.items(lost)
+    assert [each.is_open for each in payments] == [True, False, True]
+    assert (action.text, action.has_obstacle, action.is_unbooked) == ("split of AAPL", True, False)
     now.note(split)
-    assert [each.is_open for each in now.items(lost)] == [False, False, True]
+    *payments, action = now.items(lost)
+    assert ([each.is_open for each in payments], action.standing) == ([False, False, True], "done")
+
+
+def test_each_reason_of_a_booking_is_declared():
+    assert TREATMENTS.keys() == set(BookingReason)
+    repeated = {reason for reason, each in TREATMENTS.items() if each is Treatment.REPEATED}
+    assert repeated == {*REASONS, BookingReason.OPENING_CASH}
+
+
+def test_each_lost_action_of_an_issuer_is_listed_once_until_it_is_given_again():
+    dividend = event("CORPORATE_ACTION_APPLIED", symbol="AAPL", action=2)
+    first, second, now = History(1), History(2), History(3)
+    first.note(dividend, dividend, event("RIGHTS_EXERCISED", account="L", symbol="R", quantity=5))
+    second.note(dividend)
+    now.note(dividend)
+    assert [(each.text, each.has_obstacle) for each in now.items(first, second)] == [
+        ("dividend of AAPL", False),
+        ("exercise of 5 R by L", True),
+        ("dividend of AAPL", True),
+    ]
+
+
+def record(reason, size, reference="W", symbol="", price=0, account="LONG"):
+    return Kind.RECORD_PAYMENT, int(BookingReason[reason]), account, size, symbol, price, reference
+
+
+RECORDS = {
+    "withdrawal": (cash(-7, "W"), record("WITHDRAWAL", 7)),
+    "deposit": (cash(7, "W"), record("DEPOSIT", 7)),
+    "delivery": (shares(-5, "W"), record("SHARES_OUT", 5, "W", "AAPL", 90_0000)),
+    "buy-in": ((Kind.BUY_IN, "LONG", "AAPL", 5, 9, "W"), record("BUY_IN", 5, "W", "AAPL", 9)),
+    "sell-out": ((Kind.SELL_OUT, "LONG", "AAPL", 5, 9, "W"), record("SELL_OUT", 5, "W", "AAPL", 9)),
+}
+
+
+@pytest.mark.parametrize(("usual", "recorded"), RECORDS.values(), ids=RECORDS)
+def test_a_recorded_payment_is_booked_once_whichever_command_comes_first(usual, recorded):
+    def history(number):
+        own = History(number).give(shares(50))
+        own.found = own.found[:1]  # the backup has these shares
+        return own
+
+    lost, now = history(1).give(usual), history(2)
+    now.state.lost_history.gaps[2 * APART] = 1
+    if usual != cash(7, "W"):
+        assert "record-payment" in now.act("ann", *usual).problem
+    assert now.give(recorded).balances() == lost.balances()
+    assert now.act("ann", *recorded).is_repetition
+    assert [each.standing for each in now.items(lost)] == ["done"]
+    now.state.lost_history.gaps.clear()
+    assert not now.act("ann", *usual).has_effect
+
+    confirmed = history(2).book_again(lost)
+    assert not confirmed.act("ann", *recorded).has_effect
+    assert confirmed.balances() == now.balances() == lost.balances()
+    for copies in ([now], [lost, now], [lost, confirmed]):
+        assert history(3).book_again(*copies).balances() == lost.balances()
+
+
+def test_a_record_needs_no_funds_but_two_operators_and_ends_the_proposal_of_the_backup():
+    now = History(2, approvals=2)
+    now.give((Kind.SET_ACCOUNT_TYPES, (("LONG", 1),)))
+    now.act("ann", *cash(-MILLION, "W"))
+    now.agree(*record("WITHDRAWAL", 5, "V"))
+    now.give((Kind.BLOCK_PAYOUTS, "LONG", True, ""))
+    now.agree(*record("WITHDRAWAL", MILLION, "W"))
+    assert (now.balances()[0][0], now.waiting()) == (-5, [])
+
+
+@pytest.mark.parametrize(
+    ("command", "problem"),
+    [
+        (record("WITHDRAWAL", 7, ""), "a reference has 1 to"),
+        (record("WITHDRAWAL", -7), "above 0"),
+        (record("WITHDRAWAL", 8, "USED"), "has other values"),
+        (record("WITHDRAWAL", 7, account="NOBODY"), "no account NOBODY"),
+        (record("WITHDRAWAL", 7, "W", "AAPL"), "no instrument"),
+        (record("DEPOSIT", 2**63 - 1), "cannot count"),
+        (record("WRITE_OFF", 7), "one of these"),
+        (record("BUY_IN", 7, "W", "AAPL"), "a price above 0"),
+        (record("BUY_IN", 2**62, "W", "AAPL", 9), "cannot count"),
+        (record("SHARES_OUT", 7, "W", "NONE", 1), "no instrument NONE"),
+    ],
+)
+def test_a_wrong_record_is_refused(command, problem):
+    assert problem in History(2).give(cash(-7, "USED")).act("ann", *command).problem
+
+
+def test_a_buy_in_waits_for_the_rules_that_can_repeat_it():
+    lost = History(1).give((Kind.BUY_IN, "LONG", "AAPL", 5, 9, ""))
+    (item,) = History(2).items(lost)
+    assert "upgrade --finish" in standing_of(History(2, rules=7).state, item.payment)
+    assert History(2).book_again(lost).book_again(lost).balances() == lost.balances()
 
 
 def test_a_fill_at_a_venue_is_booked_unless_it_was_busted_or_the_router_asks_for_it():
@@ -287,7 +383,8 @@ def test_a_lost_revocation_is_done_if_its_repetition_finds_nothing_to_revoke(kin
 
 def test_an_exchange_that_has_lost_nothing_books_nothing_again():
     command = History(2).command_for(History(1).give(cash(-7)))
-    assert "no events were ever lost" in Operators(1).act("ann", *command).problem
+    for each in (command, record("WITHDRAWAL", 7)):
+        assert "no events were ever lost" in Operators(1).act("ann", *each).problem
     assert History(2).give(command).balances()[0][0] == MILLION - 7
 
 

@@ -2,10 +2,12 @@
 
 import asyncio
 import json
+import re
 import shutil
 
 import pytest
 from support.embedded import embedded_exchange
+from support.lost_history import CONFIRM, OPENING, UNIT, gained, restore, run, standings
 from support.operations_lab import operations_lab
 
 from replicated_exchange.cluster.gaps import Gap
@@ -16,42 +18,10 @@ from replicated_exchange.cluster.tools import admin
 from replicated_exchange.exchange.config.settings import client_tls, node_addresses
 from replicated_exchange.harness.local import WITH_POST_TRADE
 from replicated_exchange.oms.commands import CommandKind as Kind
-from replicated_exchange.oms.events.users import TO_WEB_GATEWAYS
 
 pytestmark = [pytest.mark.embedded, pytest.mark.slow]
 
-CONFIRM = "recovery", "confirm-restore"
-UNIT, OPENING = 10_000, 1_000_000
 WITHDRAWAL = "accounts withdraw ACC1 5000 --reference W-1"
-
-
-async def run(exchange, *lines):
-    return [await exchange.verb(*line.split()) for line in lines][-1]
-
-
-async def restore(exchange, backup, *options, move_to=None):
-    """All processes are killed first."""
-    await asyncio.gather(*(each.kill() for each in exchange.all_running().values() if each.runs))
-    await exchange.verb("reset", "--for-restore", "--yes")
-    await exchange.verb("restore", backup, "--yes", *options)
-    if move_to is not None:
-        shutil.move(exchange.config.data_dir / "aside", move_to)
-    places = exchange.partitions or [exchange]
-    for each in places:  # a destination that waits keeps the post-trade process from being ready
-        for process in each.config.processes():
-            each.spawn(process.name)
-    for each in places:
-        await each.leading_node()
-    await asyncio.sleep(1)
-
-
-def gained(exchange, name="ACC1"):
-    states = (each.leader_now().state for each in exchange.partitions or [exchange])
-    return sum(each.ledger.accounts[name].cash for each in states) // UNIT - OPENING
-
-
-def standings(facts):
-    return [each["standing"] for each in facts["lost"]]
 
 
 async def test_what_killed_nodes_have_lost_is_repeated_once_after_each_restore(tmp_path):
@@ -148,8 +118,54 @@ async def test_logs_that_cannot_be_read_hold_the_confirmation_unless_others_suff
             for path in exchange.config.data_dir.glob(f"aside/*/node-{nodes}/wal/*"):
                 path.write_bytes(b"damaged" * 1_000)
             assert answer in (await exchange.command(*CONFIRM, stdin="n\n")).stderr
-        assert "--force" in await exchange.refusal(*CONFIRM, "--yes")
-        assert (await exchange.verb(*CONFIRM, "--yes", "--force"))["confirmed"]
+        assert "--waive unread-logs" in await exchange.refusal(*CONFIRM, "--yes")
+        assert (await exchange.verb(*CONFIRM, "--yes", "--force"))["waived"] == ["unread-logs"]
+
+
+@pytest.mark.parametrize("is_older", [True, False])
+async def test_a_damaged_folder_holds_it_only_if_it_may_have_later_events(tmp_path, is_older):
+    async def repair_a_node():
+        await exchange.kill("node-3")
+        await run(exchange, "recovery set-aside node-3 --yes")
+        for path in data.glob("aside/*/node-3/wal/*"):
+            path.write_bytes(b"damaged" * 1_000)
+        await exchange.start_only("node-3")
+        await asyncio.sleep(10)
+
+    async with embedded_exchange(tmp_path / "x") as exchange:
+        data = exchange.config.data_dir
+        if is_older:
+            await repair_a_node()
+        await run(exchange, "accounts deposit ACC1 1", f"backup {tmp_path}/b")
+        if not is_older:
+            await repair_a_node()
+        await exchange.stop()
+        for folder in data.glob("node-*"):
+            shutil.rmtree(folder)
+        await restore(exchange, tmp_path / "b")
+        said = await exchange.command(*CONFIRM, "--yes")
+        assert "NO COPY" in said.stdout
+        assert (said.returncode, "cannot be read" in said.stderr) == (not is_older, not is_older)
+
+
+async def test_a_waiver_covers_one_check_and_force_names_each(tmp_path):
+    async with embedded_exchange(tmp_path / "x") as exchange:
+        await run(exchange, f"backup {tmp_path}/b", "accounts add NEW --firm FIRM1")
+        await run(exchange, "accounts transfer ACC1 NEW --cash 300")
+        await restore(exchange, tmp_path / "b")
+        (aside,) = exchange.config.data_dir.glob("aside/*")
+        shutil.rmtree(aside / "node-2")
+        elsewhere = shutil.move(aside / "node-3", aside.parent / "elsewhere")
+        for path in elsewhere.glob("wal/*"):
+            path.write_bytes(b"damaged" * 1_000)
+        account, _ = (await exchange.verb(*CONFIRM, "--list"))["lost"]
+        words = *CONFIRM, "--yes", "--leave-out", str(account["event_seq"])
+        assert "--waive unread-logs" in await exchange.refusal(*words)
+        refusal = await exchange.refusal(*words, "--waive", "unread-logs")
+        assert "--waive unbooked-payments" in refusal
+        said = await exchange.command(*words, "--force")
+        assert re.findall(r"WAIVED \((.*?)\)", said.stderr) == ["unread-logs", "unbooked-payments"]
+        assert said.returncode == 0
 
 
 async def test_the_loss_is_confirmed_only_after_a_second_operator_has_approved(tmp_path):
@@ -283,7 +299,7 @@ async def test_force_confirms_without_the_post_trade_process_which_follows_later
         await run(exchange, f"backup {tmp_path}/b", WITHDRAWAL, "records archive flush")
         await restore(exchange, tmp_path / "b")
         await exchange.kill("posttrade")
-        assert "add --force" in await exchange.refusal(*CONFIRM, "--yes")
+        assert "add --waive post-trade" in await exchange.refusal(*CONFIRM, "--yes")
         assert (await exchange.verb(*CONFIRM, "--yes", "--force"))["unknown"] == ["posttrade"]
         await run(exchange, "accounts withdraw ACC1 1")
         assert gained(exchange) == -5_001
@@ -334,12 +350,22 @@ async def test_a_loss_that_the_nodes_do_not_hold_stops_payouts_too(tmp_path, mon
     if old_node == "leader":
         monkeypatch.setattr(node.Node, "status", with_an_old_leader)
     monkeypatch.setattr(Upgrades, "recording", lambda _, loss: renumbering(loss, holds=holds))
+    delivery = tmp_path / "out.csv"
+    delivery.write_text("account,symbol,quantity,price\nACC1,AAPL,-1,90\n")
     async with embedded_exchange(tmp_path / "x") as exchange:
+        await run(exchange, "accounts deposit ACC2 9", "market end-day")
+        deposit = exchange.leader_now().state.bookings.last_number
         await run(exchange, f"backup {tmp_path}/b", WITHDRAWAL)
         await restore(exchange, tmp_path / "b")
         assert ("NOTHING WAITS" in (await exchange.command("status")).stdout) != holds
-        for payout in (WITHDRAWAL, "accounts transfer ACC1 ACC2 --cash 5"):
-            assert "confirm-restore" in await exchange.refusal(*payout.split(), "--yes")
+        for payout in (
+            f"{WITHDRAWAL} --yes",
+            "accounts transfer ACC1 ACC2 --cash 5 --yes",
+            f"accounts import-positions {delivery}",
+            f"accounts reverse {deposit}",
+            "clearing settle",
+        ):
+            assert "confirm-restore" in await exchange.refusal(*payout.split()), payout
         if not holds:
             await run(exchange, "accounts deposit ACC1 7")
             forced = await exchange.command("accounts", "withdraw", "ACC1", "7", "--force")
@@ -433,31 +459,6 @@ def open_orders(exchange, session):
     return [len(each.sessions[session].open_orders) for each in states]
 
 
-async def test_a_user_who_has_changed_the_password_is_listed_until_it_is_new(tmp_path):
-    async def listed():
-        return [each["text"] for each in (await exchange.verb(*CONFIRM, "--list"))["lost"]]
-
-    async with embedded_exchange(tmp_path / "x") as exchange:
-        await run(exchange, *(f"users add {name} --account ACC1" for name in ("ann", "bob", "cy")))
-        await run(exchange, f"backup {tmp_path}/b", "users password cy")
-        generation = exchange.leader_now().state.users.get("ann").generation
-        for command in (
-            (Kind.CHANGE_PASSWORD, TO_WEB_GATEWAYS, "ann", generation, "new"),
-            (Kind.END_LOGIN, TO_WEB_GATEWAYS, "bob", generation, 1),
-        ):
-            await admin.submit(
-                node_addresses(exchange.config), command, tls=client_tls(exchange.config)
-            )
-        await restore(exchange, tmp_path / "b")
-        of_operator, own = await listed()
-        assert of_operator == "users password cy"
-        assert own.startswith("ann has changed the password")
-        done = await exchange.command(*CONFIRM, "--yes")
-        assert "run `exchange users password ann`" in done.stderr
-        await run(exchange, "users password ann")
-        assert await listed() == [of_operator]
-
-
 @pytest.mark.parametrize("only_home", [False, True])
 async def test_a_trader_without_his_key_loses_his_orders_and_nobody_else(tmp_path, only_home):
     sessions = [f"web-ACC{n}" for n in (1, 2, 3, 4)]
@@ -476,7 +477,8 @@ async def test_a_trader_without_his_key_loses_his_orders_and_nobody_else(tmp_pat
         await run(exchange, "users key u2")
         declined = await exchange.command(*CONFIRM, stdin="n\n")
         assert "CANCELS the orders of web-ACC1" in declined.stderr
-        password = (await exchange.verb(*CONFIRM, "--list"))["partitions"][0]["lost"][-1]
+        lost = (await exchange.verb(*CONFIRM, "--list"))["partitions"][0]["lost"]
+        (password,) = (each for each in lost if each["text"] == "users password u4")
         options = "--leave-out", password["event_seq"], *["--partition", 0] * only_home
         facts = await exchange.verb(*CONFIRM, "--yes", *options)
         assert (facts["canceled_sessions"], facts["missing_gateways"]) == (["web-ACC1"], [])

@@ -6,11 +6,19 @@ from typing import TYPE_CHECKING
 
 import click
 
+from replicated_exchange.cluster.gaps import MAY_BE_PAID
 from replicated_exchange.cluster.members.access import Role
 from replicated_exchange.cluster.tools import admin
 from replicated_exchange.exchange.commands.clearing_reader import refusal_by_the_ledger
 from replicated_exchange.exchange.commands.dates import local_calendar
-from replicated_exchange.exchange.commands.nodes import act, act_or_fail, ask, change_name, on_nodes
+from replicated_exchange.exchange.commands.nodes import (
+    act,
+    act_or_fail,
+    ask,
+    change_name,
+    has_unheld_loss,
+    on_nodes,
+)
 from replicated_exchange.exchange.commands.options import (
     Failed,
     acting_verb,
@@ -158,7 +166,10 @@ def _add_answer(name: str, is_approved: bool, help_text: str) -> None:
 def _warnings_about(config: Config, number: int) -> list[str]:
     change = ask(config, catalog.PROPOSAL, unique_number(config.partition, number))
     details = (change["details"] if change else None) or ()
-    return [f"change {number}: {each}" for each in details_in(details).warnings]
+    warnings = [*details_in(details).warnings]
+    if change and has_unheld_loss(config):  # it may have been approved in the lost part
+        warnings.append(MAY_BE_PAID)
+    return [f"change {number}: {each}" for each in warnings]
 
 
 def _others_text(answered: tuple[int, ...], left: tuple[int, ...]) -> str:

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import aclosing, suppress
 from itertools import chain, zip_longest
-from typing import Final
+from typing import Any, Final
 
 from replicated_exchange.cluster.errors import ClientRefused, Unreachable
 from replicated_exchange.cluster.gaps import Gap, Gaps
@@ -22,15 +22,21 @@ from replicated_exchange.exchange.lost_events.copies import (
     copies_of,
     merged,
 )
+from replicated_exchange.exchange.lost_events.credentials import (
+    NO_PASSWORD,
+    last_reports,
+    replaced_credentials,
+)
+from replicated_exchange.exchange.lost_events.decisions import carried_out
 from replicated_exchange.exchange.lost_events.effects import (
     KINDS,
     items_in,
     matters,
     opened_account,
 )
-from replicated_exchange.exchange.lost_events.items import Found, Item
+from replicated_exchange.exchange.lost_events.items import Found, Item, Subject
 from replicated_exchange.exchange.lost_events.listing import Undone
-from replicated_exchange.exchange.lost_events.logins import own_changes, reported_users
+from replicated_exchange.exchange.lost_events.logins import with_locks
 from replicated_exchange.exchange.lost_events.payments import with_repetitions
 from replicated_exchange.exchange.lost_events.restrictions import (
     concerns_the_market,
@@ -43,6 +49,7 @@ from replicated_exchange.oms.accounts.statuses import Party
 from replicated_exchange.oms.commands import CommandKind, FullAddReferenceData, FullBookAgain
 from replicated_exchange.oms.events import EventKind, StatusSet
 from replicated_exchange.oms.operators.lost_payments import (
+    FINISH_UPGRADE,
     NO_ORDERS,
     ROWS_MAX,
     Standing,
@@ -50,7 +57,6 @@ from replicated_exchange.oms.operators.lost_payments import (
 )
 from replicated_exchange.oms.operators.outcomes import Outcome, result_of
 from replicated_exchange.oms.queries import catalog
-from replicated_exchange.oms.queries.users import USERS_PER_PAGE
 from replicated_exchange.oms.state.users import User
 
 _LOOKED_AT: Final = 200
@@ -61,7 +67,6 @@ _UNKNOWN: Final = (
     "the nodes have deleted events since the loss, so it may have been repeated: check that, and "
     "repeat it by hand"
 )
-_OLD_NODES: Final = "run `exchange cluster upgrade --finish`, and repeat this command"
 
 
 def _in_parts[T](rows: Sequence[T]) -> Iterator[tuple[T, ...]]:
@@ -70,7 +75,8 @@ def _in_parts[T](rows: Sequence[T]) -> Iterator[tuple[T, ...]]:
 
 class Rebooking:
     """What some `gaps` of one partition have undone. `undone` has the present standing of each
-    item. A further partition gets that of `home`, if any. Raises Unreachable, NoQuorum and
+    item. A further partition gets that of `home`, if any. For a loss that is confirmed already,
+    `is_doubted` says whether an event may have been made up for. Raises Unreachable, NoQuorum and
     ClientRefused."""
 
     def __init__(
@@ -80,8 +86,9 @@ class Rebooking:
         places: Places,
         cause: str,
         home: Rebooking | None,
+        is_doubted: Callable[[int], bool] = lambda event_seq: False,
     ) -> None:
-        self._config, self._home = config, home
+        self._config, self._home, self._is_doubted = config, home, is_doubted
         self._all_gaps, self._loss = system.run(self._locate(gaps))
         shared = system.run(self._widen()) if cause == "release" else ()
         present = [
@@ -141,22 +148,43 @@ class Rebooking:
             items = [each for each in items if not self._is_left_to_home(each)]
             added = () if coming is None else {*coming, *_accounts_to_add(items)}
             items = self._with_standings(items, {*map(no_account, added)})
-        items = [*_with_reversals(items), *self._own_changes(items)]
-        return Undone(items, self._copies, self._loss)
+        return Undone(self._with_credentials(_with_reversals(items)), self._copies, self._loss)
 
-    def _own_changes(self, items: Sequence[Item]) -> list[Item]:
+    def _with_credentials(self, items: Sequence[Item]) -> list[Item]:
         if self._config.partition:
-            return []
-        lost = [each for each in self._lost if each.event_seq not in self._abandoned]
-        names = sorted({user.name for _, user in reported_users(lost)})
-        present = (
-            User(*row)
-            for first in range(0, len(names), USERS_PER_PAGE)
-            for row in ask_one(
-                self._config, catalog.NAMED_USERS, *names[first : first + USERS_PER_PAGE]
-            )
-        )
-        return [*own_changes(lost, present, items)]
+            return [*items]
+        reports = last_reports(each for each in self._lost if each.event_seq not in self._abandoned)
+        if not reports:
+            return [*items]
+        system.run(self._read_present())
+        users = [User(*row) for names in _in_parts(sorted(reports)) for row in self._users(names)]
+        decisions = carried_out(self._present, self._is_lost)
+        replaced = [*replaced_credentials(reports, users, decisions, items)]
+        locked = {each.name for each in users if each.password == NO_PASSWORD}
+        return self._with_left_out([*with_locks(items, locked), *replaced])
+
+    def _users(self, names: Sequence[str]) -> Sequence[Sequence[Any]]:
+        try:
+            return ask_one(self._config, catalog.CREDENTIAL_DIGESTS, *names)
+        except Unreachable:  # an earlier release shows no hashes, so each password counts as old
+            return ask_one(self._config, catalog.NAMED_USERS, *names)
+
+    def _with_left_out(self, items: Sequence[Item]) -> list[Item]:
+        """Add the nodes' answers for the logins and credentials."""
+        answers = dict(self._answers)
+        of_users = (Subject.ACCESS, Subject.CREDENTIALS)
+        with suppress(Unreachable):  # release 0.4 leaves nothing out
+            for numbers in _in_parts([one.event_seq for one in items if one.subject in of_users]):
+                left_out = ask_one(self._config, catalog.LEFT_OUT, *numbers)
+                answers |= dict.fromkeys(left_out, Standing.LEFT_OUT)
+        return [
+            each.with_standing(answers[each.event_seq])
+            if each.subject in of_users
+            and each.event_seq in answers
+            and each.standing != Standing.DONE
+            else each
+            for each in items
+        ]
 
     def _is_for_all(self, item: Item) -> bool:
         """Whether this is a further partition, and the item a restriction that holds in all."""
@@ -225,7 +253,11 @@ class Rebooking:
         except Unreachable:
             if ask_one(config, catalog.STATUS)["newest_rules"] > 6:
                 raise
-            answers |= {each.event_seq: _OLD_NODES for each in items if each.payment or each.cancel}
+            answers |= {
+                each.event_seq: FINISH_UPGRADE for each in items if each.payment or each.cancel
+            }
+
+        doubted = {each.event_seq for each in items if self._is_doubted(each.event_seq)}
 
         def with_answer(item: Item) -> Item:
             answer = answers.get(item.event_seq, Standing.OPEN)
@@ -234,12 +266,13 @@ class Rebooking:
             if answer != Standing.OPEN and answer not in passing and item.standing != Standing.DONE:
                 return item.with_standing(answer)
             is_named = item.payment and (item.payment.reference or item.payment.reverses)
+            is_named = is_named and item.event_seq not in doubted
             is_known = self._has_all or is_named or item.new_account or not item.is_open
             return item if is_known else item.with_standing(_UNKNOWN)
 
         compared = map(with_answer, items)
         needed = (each for each in compared if each.standing != NO_ORDERS)
-        return list(with_repetitions(needed, self._present))
+        return list(with_repetitions(needed, self._present, doubted))
 
     def plan(self, left_out: Collection[int]) -> Undone:
         """The list as it is without these events."""
@@ -288,17 +321,35 @@ class Rebooking:
         for payments, numbers, cancels in parts:
             command = FullBookAgain(CommandKind.BOOK_AGAIN, payments, numbers, cancels)
             waiting += proposals_in(act(self._config, command, only=self._config.partition))
+        ended: set[int] = set()  # such an item leaves the list, or asks for a new password
         for item in (each for each in due if each.command):
-            config = self._config.of_partition(0) if self._is_for_all(item) else self._config
-            events = act(config, item.command)
+            waiting += (proposals := self._give(item))
+            is_given = not proposals and item.event_seq not in self._answers
+            if is_given and item.subject == Subject.CREDENTIALS:
+                ended.add(item.event_seq)
+        self.undone = self._compared()
+        others = (each for each in self.undone.items if not each.new_account)
+        done = ended | {each.event_seq for each in others if each.standing == Standing.DONE}
+        return [each.event_seq for each in due if each.event_seq in done], waiting
+
+    def end_credentials(self) -> tuple[list[Item], list[int]]:
+        """Repeat only the replacements and revocations of credentials. Return their items, and the
+        changes that wait for an approval."""
+        subjects = Subject.REVOCATION, Subject.CREDENTIALS
+        due = sorted(one for one in self.undone.items if one.is_open and one.subject in subjects)
+        return due, [number for item in due for number in self._give(item)]
+
+    def _give(self, item: Item) -> list[int]:
+        """Give its commands, and return the changes that wait."""
+        config = self._config.of_partition(0) if self._is_for_all(item) else self._config
+        waiting: list[int] = []
+        for command in (item.command, *item.further):
+            events = act(config, command)
             if (result := result_of(events)).outcome != Outcome.REFUSED:
                 waiting += proposals_in(events)
             else:
                 self._answers[item.event_seq] = result.problem
-        self.undone = self._compared()
-        others = (each for each in self.undone.items if not each.new_account)
-        done = {each.event_seq for each in others if each.standing == Standing.DONE}
-        return [each.event_seq for each in due if each.event_seq in done], waiting
+        return waiting
 
 
 def _adding(items: Sequence[Item]) -> FullAddReferenceData:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from contextlib import ExitStack
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
@@ -14,6 +14,7 @@ from replicated_exchange.cluster.errors import ClientRefused
 from replicated_exchange.cluster.gaps import SHARD_NUMBERS, Gap
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.replication.confirmed_losses import confirming_reason
+from replicated_exchange.cluster.server.plain_text import plain
 from replicated_exchange.cluster.tools import admin
 from replicated_exchange.exchange.commands.nodes import (
     act_or_fail,
@@ -24,6 +25,7 @@ from replicated_exchange.exchange.commands.nodes import (
 )
 from replicated_exchange.exchange.commands.options import (
     PATH,
+    ExitWith,
     Failed,
     acting_verb,
     cli,
@@ -34,6 +36,7 @@ from replicated_exchange.exchange.commands.options import (
 from replicated_exchange.exchange.commands.partition_turns import facts_of_each, home_last
 from replicated_exchange.exchange.commands.records.events import event_reader
 from replicated_exchange.exchange.commands.recovery.backup import EXISTING, key_option, keys_in
+from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.config.process_table import POST_TRADE
 from replicated_exchange.exchange.folders.data_at_rest import check_encrypted, temporary_folders
@@ -41,12 +44,14 @@ from replicated_exchange.exchange.records.posttrade_status import post_trade_sta
 from replicated_exchange.exchange.terminal import streams
 from replicated_exchange.exchange.terminal.output import (
     counted,
+    first_lines,
     joined,
     report,
     say,
     wants_json,
     warn,
 )
+from replicated_exchange.gateway.all_partitions.nodes import AWAY
 from replicated_exchange.oms.operators.confirmations import CONFIRMING
 from replicated_exchange.oms.queries import catalog
 
@@ -64,7 +69,28 @@ _WATCHED_S: Final = 2.0
 _OUTSIDE: Final = ("store", "clearing", "kafka", "archive", "notifications")
 """The parts of the post-trade process that may write outside the data folder."""
 
+_UNREAD: Final = "unread-logs"
+_SILENT: Final = "post-trade"
+_UNBOOKED: Final = "unbooked-payments"
+_CHECKS: Final = _UNREAD, _SILENT, _UNBOOKED
+
 Parts: TypeAlias = "dict[str, PartStatus]"
+
+
+class _Waivers:
+    """The checks that the operator has waived, and those of them that have failed."""
+
+    def __init__(self, allowed: Collection[str]) -> None:
+        self._allowed = allowed
+        self.used: list[str] = []
+
+    def fail(self, check: str, finding: str, remedy: str) -> None:
+        """Raise Failed, or warn if the check is waived."""
+        if check not in self._allowed:
+            raise Failed(f"the loss is not confirmed: {finding}. {remedy} --waive {check}")
+        warn(f"WAIVED ({check}): {finding}")
+        if check not in self.used:
+            self.used.append(check)
 
 
 def _events_or_all(_: click.Context, __: click.Parameter, said: Sequence[str]) -> list[str]:
@@ -102,11 +128,21 @@ def _events_or_all(_: click.Context, __: click.Parameter, said: Sequence[str]) -
     help="Never repeat this event of the list, or `all` of them; repeatable.",
 )
 @click.option(
-    "--force",
-    is_flag=True,
-    help="Confirm even if a payment cannot be booked, the folder of an old node cannot be read, "
-    "or the post-trade process does not answer.",
+    "--repeat",
+    multiple=True,
+    metavar="EVENT",
+    callback=_events_or_all,
+    help="Book this payment of a confirmed loss, or `all`, although the account has had other "
+    "bookings since; repeatable.",
 )
+@click.option(
+    "--waive",
+    multiple=True,
+    type=click.Choice([*_CHECKS]),
+    help="Confirm although the folder of an old node cannot be read, the post-trade process does "
+    "not answer, or a payment cannot be booked; repeatable.",
+)
+@click.option("--force", is_flag=True, help="Waive all three checks, with a warning for each.")
 @yes_option
 def confirm_restore(
     config: Config,
@@ -115,24 +151,28 @@ def confirm_restore(
     include: tuple[Path, ...],
     key: Path | None,
     leave_out: list[str],
+    repeat: list[str],
+    waive: tuple[str, ...],
     force: bool,
     yes: bool,
 ) -> None:
     """Book again what a restore has undone, and confirm the loss.
 
     Run it after a restore, a rescue, a promotion with a loss, or the release of a partition. It
-    lists the lost accounts, payments, fills at venues, kill switches, halts, revocations and KYC
-    findings that any copy shows, asks, and repeats each of them once. Then the market reopens, and
-    payouts, routers and the destinations of the post-trade process continue. Run it only on the
-    real exchange, never in a rehearsal. For a loss that is confirmed already, --yes repeats nothing
-    without --copy. See docs/operate/backup.md.
+    lists the lost accounts, payments, buy-ins, sell-outs, fills at venues, kill switches, halts,
+    revocations, replaced passwords and KYC findings that any copy shows, asks, and repeats each of
+    them once. Then the market reopens, and payouts, routers and the destinations of the post-trade
+    process continue. For a loss that is confirmed already, --yes repeats nothing without --copy or
+    --repeat. See docs/operate/backup.md.
     """
     from replicated_exchange.exchange.commands.recovery import unreachable_orders
 
     _check_site(config)
+    waivers = _Waivers(_CHECKS if force else waive)
     with reraised(ClientRefused, Failed):
-        turns = _turns(config, named, include, key)
-        left_out = _chosen(turns, leave_out)
+        turns = _turns(config, named, include, key, repeat)
+        left_out = _chosen(turns, "--leave-out", leave_out)
+        _chosen(turns, "--repeat", repeat)
         for turn in sorted(turns, key=lambda each: (each.is_confirmed, each.config.partition)):
             turn.show(left_out, in_detail=only_lists)
         halted = unreachable_orders.halted_partitions([each.config for each in turns if each.gaps])
@@ -141,13 +181,15 @@ def confirm_restore(
         if only_lists:
             report(_facts(config, turns))
             return
-        is_requested = (bool(named) or not yes) and all(each.is_confirmed for each in turns)
+        is_requested = (bool(named or repeat) or not yes) and all(
+            each.is_confirmed for each in turns
+        )
         for turn in turns:
             turn.choose_to_book(left_out, is_requested=is_requested)
-            turn.look_at_destinations(force=force)
+            turn.look_at_destinations(waivers)
         due = [each for each in turns if each.gaps or each.has_work(left_out)]
-        if not force and _ALL not in leave_out:
-            _check_read(due)
+        if _ALL not in leave_out:
+            _check_read(due, waivers)
         if due:
             _ask(due, left_out, yes=yes)
         waiting = [number for turn in due for number in turn.add_accounts(left_out)]
@@ -158,15 +200,14 @@ def confirm_restore(
         waiting += unreachable_orders.cancel_orders(halted, locked_out)
     then = ". Then repeat this command" + ", to confirm the loss" * any(each.gaps for each in due)
     end_if_waiting(waiting, then, **({} if config.partitions else _facts(config, turns)))
-    if not force:
-        _check_booked(due)
+    _check_booked(due, waivers)
     missing = unreachable_orders.missing_gateways(halted)
     halt = unreachable_orders.keep_halted(halted, missing) if missing else ""
     own_reason = reason()
     lines = [each.config.labelled(each.confirm(own_reason)) for each in turns]
     lines += (f"canceled the orders of {name}" for name in locked_out)
     orders = {"canceled_sessions": [*locked_out], "missing_gateways": missing}
-    report({**_facts(config, turns), **orders}, *lines)
+    report({**_facts(config, turns), **orders, "waived": waivers.used}, *lines)
     if halt:
         warn(halt)
     if left := [each.config.full_name(name) for each in turns for name in each.still_waiting]:
@@ -174,8 +215,33 @@ def confirm_restore(
         raise click.exceptions.Exit(1)
 
 
+def end_replaced_credentials(config: Config) -> None:
+    """For a restore that has just started the exchange. Members can log in long before the
+    confirmation, and so could the holder of a replaced password or a revoked key."""
+    from replicated_exchange.exchange.lost_events.copies import Places
+
+    click.get_current_context().meta.setdefault("reason", "replaced before the restore")
+    try:
+        rebooking = _Turn(config.of_partition(0), Places()).rebooking
+        ended, waiting = rebooking.end_credentials() if rebooking else ([], [])
+    except (*AWAY, ClientRefused, ConfigError, ExitWith) as error:
+        warn(f"replaced passwords and revoked keys work until the confirmation: {error}")
+        return
+    for line in first_lines([plain(f"repeated: {each.text}") for each in ended]):
+        say(line)
+    if waiting:
+        warn(
+            f"{counted(len(waiting), 'change')} of these must still be approved by a second "
+            "operator: see `exchange compliance approvals list`"
+        )
+
+
 def _turns(
-    config: Config, named: Sequence[Path], data_folders: Sequence[Path], key: Path | None
+    config: Config,
+    named: Sequence[Path],
+    data_folders: Sequence[Path],
+    key: Path | None,
+    repeat: Sequence[str],
 ) -> list[_Turn]:
     """Read all copies. A path that has none is a mistake, which must not pass for an empty list."""
     from replicated_exchange.exchange.backups.containers import as_folder
@@ -188,8 +254,8 @@ def _turns(
         paths = (each.parent if each.name in SINGLE_FILES else each for each in named)
         folders = [stack.enter_context(as_folder(each, keys_in(key), None)) for each in paths]
         places, (*others, home) = Places(folders, data_folders, key), home_last(config)
-        last = _Turn(home, places)
-        turns = [*(_Turn(each, places, last) for each in others), last]
+        last = _Turn(home, places, repeat)
+        turns = [*(_Turn(each, places, repeat, last) for each in others), last]
     lists = [each.rebooking.undone for each in turns if each.rebooking]
     for path, folder in zip(named, folders, strict=True) if lists else ():
         copies = [each for undone in lists for each in undone.copies if each.is_in(folder)]
@@ -199,35 +265,34 @@ def _turns(
     return turns
 
 
-def _chosen(turns: Sequence[_Turn], words: Sequence[str]) -> set[int]:
+def _chosen(turns: Sequence[_Turn], option: str, words: Sequence[str]) -> set[int]:
     lists = (each.rebooking.undone for each in turns if each.rebooking)
     listed = {item.event_seq for undone in lists for item in undone.items}
     numbers = {int(each) for each in words if each != _ALL}
     if unknown := sorted(numbers - listed):
         raise click.UsageError(
-            f"--leave-out: event {joined(unknown)} is not in the list, which --list shows"
+            f"{option}: event {joined(unknown)} is not in the list, which --list shows"
         )
     return listed if _ALL in words else numbers
 
 
-def _check_read(turns: Sequence[_Turn]) -> None:
+def _check_read(turns: Sequence[_Turn], waivers: _Waivers) -> None:
     """A passing error must not let a script confirm a list that lacks payments."""
     lists = (each.booking.undone for each in turns if each.gaps and each.booking)
     if unread := [place for undone in lists for place in undone.unread_logs()]:
-        raise Failed(
-            f"nothing was confirmed: {joined(unread)} cannot be read, and may have further "
-            "payments. Remove the cause, or compare with the bank and repeat with --force"
-        )
+        finding = f"{joined(unread)} cannot be read, and may have further payments"
+        waivers.fail(_UNREAD, finding, "Remove the cause, or compare with the bank and add")
 
 
-def _check_booked(turns: Sequence[_Turn]) -> None:
+def _check_booked(turns: Sequence[_Turn], waivers: _Waivers) -> None:
     """Payouts must not start from balances that are known to be wrong."""
     lists = (each.booking.undone for each in turns if each.gaps and each.booking)
     if events := [item.event_seq for each in lists for item in each.items if item.is_unbooked]:
-        raise Failed(
-            f"the loss is not confirmed, because {counted(len(events), 'payment')} could not be "
-            f"booked, from event {events[0]} on. Follow the warnings, and repeat this command. To "
-            "confirm first and book by hand afterwards, add --leave-out EVENT or --force"
+        waivers.fail(
+            _UNBOOKED,
+            f"{counted(len(events), 'payment')} could not be booked, from event {events[0]} on",
+            "Follow the warnings, and repeat this command. For a payment that you have booked by "
+            "hand, add --leave-out EVENT. To confirm first, add",
         )
 
 
@@ -266,7 +331,9 @@ class _Turn:
     """The steps for one partition. The list is that of its unconfirmed losses, or else of its
     latest one, of which a copy may turn up later."""
 
-    def __init__(self, config: Config, places: Places, home: _Turn | None = None) -> None:
+    def __init__(
+        self, config: Config, places: Places, repeat: Sequence[str] = (), home: _Turn | None = None
+    ) -> None:
         from replicated_exchange.exchange.commands.recovery.book_again import Rebooking
 
         self.config = config
@@ -280,8 +347,14 @@ class _Turn:
         listed = sorted(self.gaps) or self._latest
         cause = held.get("cause", "")
         of_home = home.rebooking if home and home.gaps else None
+        is_late = not self.gaps and _ALL not in repeat
+        insisted = {int(each) for each in repeat if each != _ALL}
+
+        def is_doubted(event_seq: int) -> bool:
+            return is_late and event_seq not in insisted
+
         self.rebooking: Rebooking | None = (
-            Rebooking(config, listed, places, cause, of_home) if listed else None
+            Rebooking(config, listed, places, cause, of_home, is_doubted) if listed else None
         )
         self.booking = self.rebooking
         """None if this run only shows the list."""
@@ -326,11 +399,11 @@ class _Turn:
     def has_work(self, left_out: set[int]) -> bool:
         return self.booking is not None and self.booking.has_work(left_out)
 
-    def look_at_destinations(self, *, force: bool) -> None:
+    def look_at_destinations(self, waivers: _Waivers) -> None:
         """Print what they would lose, and add the gaps for which they wait."""
         latest = self._latest
         resumed = latest[0].resumed if latest else 1
-        parts, self.unknown = _parts_at_rest(self.config, resumed, force=force)
+        parts, self.unknown = _parts_at_rest(self.config, resumed, waivers)
         waiting = {
             name: one["later_events"] for name, one in parts.items() if "later_events" in one
         }
@@ -428,7 +501,7 @@ def _parts(config: Config) -> Parts | None:
     return parts
 
 
-def _parts_at_rest(config: Config, resumed: int, *, force: bool) -> tuple[Parts, list[str]]:
+def _parts_at_rest(config: Config, resumed: int, waivers: _Waivers) -> tuple[Parts, list[str]]:
     """The parts, and the names of those that neither wait for a confirmation nor have reached the
     events from `resumed` on. A process that has just started needs a moment for one of the two."""
     deadline_s = system.monotonic() + _PATIENCE_S
@@ -448,14 +521,15 @@ def _parts_at_rest(config: Config, resumed: int, *, force: bool) -> tuple[Parts,
             )
             if is_late or (is_watched and all(parts[name]["problem"] for name in unknown)):
                 return parts, unknown
-        if is_late and force:
-            return {POST_TRADE.name: {"problem": "it does not answer"}}, [POST_TRADE.name]
         if is_late:
-            raise Failed(
+            waivers.fail(
+                _SILENT,
                 f"the post-trade process does not answer at {config.addresses.posttrade}, and only "
-                "it knows what each destination would lose: start it, and repeat the command. "
-                "If it cannot start, and this is the real exchange, add --force"
+                "it knows what each destination would lose",
+                "Start it, and repeat the command. If it cannot start, and this is the real "
+                "exchange, add",
             )
+            return {POST_TRADE.name: {"problem": "it does not answer"}}, [POST_TRADE.name]
         system.sleep(_LOOK_EVERY_S)
 
 
