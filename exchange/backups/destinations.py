@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.config.file import Config, is_loopback
 from replicated_exchange.exchange.terminal import streams
 from replicated_exchange.exchange.terminal.output import joined, wants_json
 
@@ -18,6 +18,17 @@ def takeover_of(config: Config, *, as_copy: bool = False) -> tuple[dict[str, lis
     return {"outside_destinations": lines}, text
 
 
+def shared_destinations(config: Config, *, has_own_archive: bool) -> list[str]:
+    """Those that another installation of this exchange may use too."""
+    addresses = config.addresses
+    has_groups = addresses.multicast and not is_loopback(addresses.multicast_interface)
+    has_feed = has_groups or not all(is_loopback(each.host) for each in addresses.feed_receivers)
+    return [
+        *_of_readers(config, with_archive=not has_own_archive),
+        *_others(config, as_copy=False, with_feed=has_feed),
+    ]
+
+
 def announce_takeover(config: Config, *, as_copy: bool = False) -> dict[str, list[str]]:
     """Print that text, and return the facts."""
     facts, text = takeover_of(config, as_copy=as_copy)
@@ -26,7 +37,7 @@ def announce_takeover(config: Config, *, as_copy: bool = False) -> dict[str, lis
     return facts
 
 
-def _of_readers(config: Config) -> Iterator[str]:
+def _of_readers(config: Config, *, with_archive: bool = True) -> Iterator[str]:
     if config.addresses.posttrade is None:
         return
     kafka, archive, notifications = config.kafka, config.archive, config.notifications
@@ -34,7 +45,7 @@ def _of_readers(config: Config) -> Iterator[str]:
         yield f"store and ledger in PostgreSQL: {config.store.postgres.partition('?')[0]}"
     if kafka.brokers:
         yield f"Kafka: the topics {kafka.topic_prefix}.* at {joined(kafka.brokers)}"
-    if archive.is_configured:
+    if archive.is_configured and with_archive:
         yield f"archive: {archive.s3 or archive.folder}"
     if notifications.webhook_hosts:
         devices = " and devices" if notifications.push_contact else ""
@@ -43,14 +54,14 @@ def _of_readers(config: Config) -> Iterator[str]:
         yield f"members' mail, through {notifications.mail_server}"
 
 
-def _others(config: Config, *, as_copy: bool) -> Iterator[str]:
+def _others(config: Config, *, as_copy: bool, with_feed: bool = True) -> Iterator[str]:
     addresses = config.addresses
     for venue in () if as_copy else config.venues:
         yield f"venue {venue.name}: the FIX session {venue.sender_comp_id} at {venue.address}"
     for mirror in config.kyc.mirrors:
         yield f"mirror of personal data: {mirror}"
     groups = (addresses.line_a, addresses.line_b) if addresses.multicast else ()
-    if receivers := joined([*groups, *addresses.feed_receivers]):
+    if with_feed and (receivers := joined([*groups, *addresses.feed_receivers])):
         yield f"feed {config.marketdata.feed_session}: {receivers}"
     if addresses.witness:
         yield f"witness of the sites: {addresses.witness}"

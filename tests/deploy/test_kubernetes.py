@@ -508,7 +508,7 @@ async def test_a_backup_is_restored(venue: Venue) -> None:
                 if pod in NODES
                 else ["--process", folders[pod]]
             )
-            venue.command(pod, "restore", "/tmp/monday", *own, "--yes")
+            venue.command(pod, "restore", "/tmp/monday", *own, "--take-over", "--yes")
     keys = venue.secrets()["venue-keys"]
     logins = {"web-logins.key": None, "operations-logins.key": None}
     venue.plane.request("PATCH", f"{API}/secrets/venue-keys", {"data": logins})

@@ -85,6 +85,6 @@ def test_a_restore_and_a_rescue_are_one_command_each(project):
     assert project.exchange("cli", "cluster", "hash")["equal"]
 
     project.destroy("node1", "node2", "node3", "gateway-fix", "gateway-web", "posttrade")
-    project.recover("restore", "/backups/monday", "--replace", "--yes")
+    project.recover("restore", "/backups/monday", "--replace", "--take-over", "--yes")
     assert "store" in project.names("posttrade", "/data")
     assert project.exchange("cli", "cluster", "hash")["equal"]

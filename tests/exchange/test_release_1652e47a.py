@@ -170,7 +170,7 @@ async def test_the_backup_is_restored_with_the_saved_keys(expected: Any) -> None
     output_of("recovery", "verify", "backup")
     shutil.rmtree("data")
     output_of("recovery", "restore-keys", "exchange.keys")
-    output_of("restore", "backup", "--yes")
+    output_of("restore", "backup", "--take-over", "--yes")
     async with running(Opened, Path.cwd(), expected, is_restored=True, later_ns=SOON_NS) as opened:
         await opened.check_verbs(expected["backup"])
         await opened.check_logins()

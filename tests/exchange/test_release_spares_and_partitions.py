@@ -183,7 +183,7 @@ async def test_a_backup_is_restored(end: str, expected: Any) -> None:
     go_to(expected["replay"]["data/node-1"]["time_ns"] + LATER_NS // 2)
     output_of("recovery", "verify", "backup")
     shutil.rmtree("data")
-    output_of("restore", "backup", *["--time=latest"] * (end == "archived"), "--yes")
+    output_of("restore", "backup", *["--time=latest"] * (end == "archived"), "--take-over", "--yes")
     async with running(Opened, Path.cwd(), expected, is_restored=True) as opened:
         await opened.check_verbs(expected[end])
         await opened.finish_the_upgrade()

@@ -138,7 +138,14 @@ async def test_no_file_keeps_a_person_and_no_restore_brings_one_back(tmp_path, m
         await lab.exchange.stop()
 
         shutil.rmtree(data)
-        words = ["restore", str(backups / "2"), "--yes", "--config", str(verb.config.source)]
+        words = [
+            "restore",
+            str(backups / "2"),
+            "--take-over",
+            "--yes",
+            "--config",
+            str(verb.config.source),
+        ]
         restored = CliRunner().invoke(cli, words)
         assert "run `exchange compliance erase-person --user ann`" in restored.stderr
         assert f"(accounts ACC1; users ann; short codes {firm} 12, {firm} 13)" in restored.stderr

@@ -67,10 +67,10 @@ async def waiting(lab, names):
 
 @asynccontextmanager
 async def rehearsal(lab, backup):
-    """Restore into an empty data folder with the real exchange.toml. The real folder returns."""
+    """A rehearsal that claims to be real, in an empty data folder. The real folder returns."""
     data = lab.config.data_dir
     real = data.rename(data.with_name("real"))
-    printed = await lab.local.output("restore", backup, "--yes")
+    printed = await lab.local.output("restore", backup, "--take-over", "--yes")
     await lab.start()
     yield printed
     await lab.stop()
@@ -329,7 +329,7 @@ async def test_a_rehearsal_does_not_fight_the_running_exchange(tmp_path, postgre
         )
         copy.config.source.write_text(text)
         copy.local.config = load(copy.config.source)
-        await copy.verb("restore", backup, "--yes")
+        await copy.verb("restore", backup, "--take-over", "--yes")
         await copy.start()
         await resumed(copy)
         await waiting(copy, parts)

@@ -157,7 +157,7 @@ async def test_debts_and_loans_survive_the_loss_of_all_disks(tmp_path, new_store
 
         await venue.lose_all_disks()
         name_database(venue, first, new_store())
-        assert "NO LEDGER" not in await venue.typed("restore", backup, "--yes")
+        assert "NO LEDGER" not in await venue.typed("restore", backup, "--take-over", "--yes")
         await venue.start()
         assert await venue.views() == original
         await reopened(venue)
@@ -324,7 +324,7 @@ async def test_a_restore_replaces_only_a_database_that_is_behind(tmp_path, new_s
         await venue.verb("backup-key", tmp_path / "key")
         await venue.verb("backup", newer, "--encrypt", "--key", tmp_path / "key.pub")
         await venue.lose_all_disks()
-        assert "so it is not touched" in await venue.typed("restore", older, "--yes")
+        assert "so it is not touched" in await venue.typed("restore", older, "--take-over", "--yes")
         assert trades_in(store_location(venue.config)) == [7, 100]
 
         # A rehearsal is refused the real database, and gets the store in SQLite.
@@ -339,6 +339,7 @@ async def test_a_restore_replaces_only_a_database_that_is_behind(tmp_path, new_s
         location = store_location(venue.config)
         assert trades_in(location) == [100]
         await venue.lose_all_disks()
+        words = (*words, "--take-over")
         with monkeypatch.context() as patch:
             patch.setattr("replicated_exchange.posttrade.store_copy._fill", interrupt)
             assert "not created: interrupted" in await venue.typed(*words, code=1)

@@ -1,4 +1,5 @@
-"""A copy (`exchange restore --as-copy`) reaches nothing of the real exchange.
+"""A copy (`exchange restore --as-copy`) reaches nothing of the real exchange, and a rehearsal
+without that option is refused.
 
 The exchange.toml in the backup shows what is real. backups/post_trade.py checks PostgreSQL.
 """
@@ -6,13 +7,14 @@ The exchange.toml in the backup shows what is real. backups/post_trade.py checks
 from __future__ import annotations
 
 import tomllib
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 from replicated_exchange.cluster.machine.folders import make_folder
 from replicated_exchange.cluster.server.small_files import write_file
+from replicated_exchange.exchange.backups.destinations import shared_destinations
 from replicated_exchange.exchange.backups.manifest import BackupError, Manifest
 from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.file import FILE_NAME, Config, read_table
@@ -20,6 +22,7 @@ from replicated_exchange.exchange.config.kafka import Kafka
 from replicated_exchange.exchange.config.kyc import KycSection
 from replicated_exchange.exchange.config.text_file import read_text_file
 from replicated_exchange.exchange.data_files import NO_ROUTER
+from replicated_exchange.exchange.folders.exchange_ids import has_had, has_own_archive
 from replicated_exchange.exchange.folders.personal_data import KEYS
 from replicated_exchange.exchange.records.outside_records import archive_owner
 
@@ -36,6 +39,35 @@ def check_copy(config: Config, backup: Path, manifest: Manifest, *, is_whole: bo
         )
     if problems:
         raise BackupError(f"--as-copy: {'. Also, '.join(problems)}")
+
+
+def check_is_real(
+    config: Config, backup: Path, manifest: Manifest, others: Sequence[Path] = ()
+) -> None:
+    """For a restore with neither --as-copy nor --take-over. Raises BackupError if it would use
+    destinations outside, and neither the data folder nor the `others` show that this exchange has
+    run here. Nothing else tells a rehearsal from a disaster."""
+    folders = (config.whole or config).data_dir, config.data_dir, *others
+    if not config.is_copy and any(has_had(each, manifest.exchange_id) for each in folders):
+        return
+    if shared := shared_destinations(config, has_own_archive=_has_own_archive(config, backup)):
+        head = (
+            f"nothing was restored: {config.data_dir} has no earlier data of exchange "
+            f"{manifest.exchange_id}, so this may be a rehearsal, and it would write to"
+        )
+        raise BackupError(
+            "\n  ".join([head, *shared]) + "\nFor a rehearsal, add --as-copy. If this is the real "
+            "exchange, and it runs nowhere else, add --take-over"
+        )
+
+
+def _has_own_archive(config: Config, backup: Path) -> bool:
+    """An archive beside exchange.toml belongs to the data folder that the file named beside it."""
+    if config.source is None or not has_own_archive(config):
+        return False
+    named = config.source.resolve().parent / str(_real_file(backup).get("data_dir", "data"))
+    is_its_folder = named.resolve() == (config.whole or config).data_dir.resolve()
+    return is_its_folder or not archive_owner(config)
 
 
 def _shared(config: Config, backup: Path, manifest: Manifest) -> Iterator[str]:
@@ -63,10 +95,15 @@ def _shared(config: Config, backup: Path, manifest: Manifest) -> Iterator[str]:
 
 def _real[Section](backup: Path, name: str, section: type[Section]) -> Section:
     """One table of the backup's file. The whole file may need CSV files, which no backup has."""
-    with suppress(ConfigError, tomllib.TOMLDecodeError):
-        document = tomllib.loads(read_text_file(backup / FILE_NAME, ""))
-        return read_table(name, section, document.get(name, {}))
+    with suppress(ConfigError):
+        return read_table(name, section, _real_file(backup).get(name, {}))
     return section()
+
+
+def _real_file(backup: Path) -> dict[str, Any]:
+    with suppress(ConfigError, tomllib.TOMLDecodeError):
+        return tomllib.loads(read_text_file(backup / FILE_NAME, ""))
+    return {}
 
 
 @contextmanager

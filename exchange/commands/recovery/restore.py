@@ -50,6 +50,12 @@ compose_step_option = click.option(
     help="Create another exchange, with the cluster.id and feed_session of exchange.toml.",
 )
 @click.option(
+    "--take-over",
+    is_flag=True,
+    help="Declare that this is the real exchange and no rehearsal. A data folder without earlier "
+    "data needs it, if exchange.toml names destinations outside.",
+)
+@click.option(
     "--force",
     is_flag=True,
     help="Restore even if the witness reports that the exchange is running.",
@@ -76,6 +82,7 @@ def restore_backup(
     process: tuple[str, ...],
     key: Path | None,
     as_copy: bool,
+    take_over: bool,
     force: bool,
     replace: bool,
     start: bool | None,
@@ -116,6 +123,8 @@ def restore_backup(
             "--replace and --up concern all processes, so they exclude --node, --no-gateways "
             "and --process. `exchange reset --for-restore` sets the data of this machine aside"
         )
+    if as_copy and take_over:
+        raise click.UsageError("--as-copy is for a rehearsal, and --take-over is not: give one")
     check_start(config, ())
     request = Request(
         backup=backup,
@@ -125,6 +134,7 @@ def restore_backup(
         key=key,
         wish=wish_of(moment, has_nodes=not process),
         as_copy=as_copy,
+        take_over=take_over,
         force=force,
         replace=replace,
         may_offer=is_whole and not yes and streams.stdin().isatty(),

@@ -40,7 +40,12 @@ from replicated_exchange.exchange.backups.volumes import ComposeStep, Volumes
 from replicated_exchange.exchange.commands.down import stop_exchange
 from replicated_exchange.exchange.commands.options import ExitWith, Failed, confirm, named_partition
 from replicated_exchange.exchange.commands.partition_turns import facts_of_each, home_last
-from replicated_exchange.exchange.commands.recovery.copies import check_copy, marking_copy
+from replicated_exchange.exchange.commands.recovery.confirm_restore import end_replaced_credentials
+from replicated_exchange.exchange.commands.recovery.copies import (
+    check_copy,
+    check_is_real,
+    marking_copy,
+)
 from replicated_exchange.exchange.commands.recovery.point_in_time import LATEST, Wish, source_of
 from replicated_exchange.exchange.commands.run import start_recovered
 from replicated_exchange.exchange.config import added_sessions
@@ -80,6 +85,7 @@ class Request(NamedTuple):
     key: Path | None
     wish: Wish | None
     as_copy: bool
+    take_over: bool
     force: bool
     replace: bool
     may_offer: bool
@@ -206,6 +212,8 @@ def _restore_all(
         except ExitWith as error:
             problem = f"the restore is complete, so continue with {starting(config)}, but {error}"
             raise ExitWith(error.code, problem) from error
+        if not request.as_copy:
+            end_replaced_credentials(config)
     facts = facts_of_each(config, {number: facts for number, (facts, _) in done.items()})
     lines = [] if request.step else [next_step(config, stopped, has_started=starts)]
     if lines and not starts and (request.nodes or not replacing.has_one_machine(partitions)):
@@ -277,6 +285,8 @@ class _Restore:
             is_whole = request.has_gateways and not request.nodes
             check_copy(config, folder, manifest, is_whole=is_whole)
         self._volumes = volumes = Volumes(config, request.step)
+        if not (request.as_copy or request.take_over):
+            check_is_real(config, folder, manifest, volumes.others)
         running = self._running()
         obstacles = (
             obstacle_in(each, running, self._nodes, with_gateways=request.has_gateways)
@@ -425,6 +435,8 @@ def _restore_processes(config: Config, folder: Path, manifest: Manifest, request
     exchange_id = restored_identity(config, manifest, as_copy=as_copy).cluster_id
     if as_copy:
         check_copy(config, folder, manifest, is_whole=False)
+    elif not (request.take_over or running_processes(config)):
+        check_is_real(config, folder, manifest)
     names = folders_of_processes(config, manifest, names, as_copy=as_copy)
     check_processes(config, manifest, names, as_copy=as_copy)
     check_files(folder, manifest)

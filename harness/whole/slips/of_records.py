@@ -97,7 +97,8 @@ async def restore_twice(room: Room, chance: Random) -> None:
 
 
 async def rehearse_a_restore(room: Room, chance: Random) -> None:
-    """On a weekend, into another folder, with the real exchange.toml and without --as-copy."""
+    """On a weekend, into another folder, with the real exchange.toml and without --as-copy. The
+    operator overrides the refusal."""
     await _flush(room, room.active)
     site, backup = room.active, await room.back_up()
     await asyncio.sleep(_TRADING_S)
@@ -110,7 +111,9 @@ async def rehearse_a_restore(room: Room, chance: Random) -> None:
     (folder / "data").mkdir(0o700)
     rehearsal = Place("rehearsal", load(folder / FILE_NAME), room.links)
     announced, archived = {*room.promises.announced}, await room.must(site, "archive list")
-    await room.must(rehearsal, f"restore {backup} --yes")
+    if not (await room.type(rehearsal, f"restore {backup} --yes")).returncode:
+        raise Broken("a loss was not announced: a rehearsal was restored as the real exchange")
+    await room.must(rehearsal, f"restore {backup} --take-over --yes")
     room.promises.announced = announced  # it has said nothing about the real exchange
     room.switch_on(rehearsal, *rehearsal.node_names, "posttrade")
     await asyncio.sleep(_TRADING_S)

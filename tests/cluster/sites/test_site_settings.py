@@ -168,7 +168,7 @@ async def test_a_restore_takes_the_first_values_from_the_file_again(tmp_path):
         for place in (east, west, witness):
             await place.destroy()
             shutil.rmtree(place.config.data_dir)
-        await east.run("restore", tmp_path / "backup", "--yes")
+        await east.run("restore", tmp_path / "backup", "--take-over", "--yes")
         for place in (east, west, witness):
             await place.spawn_all()
         await east.until_it_takes_orders()

@@ -57,8 +57,10 @@ def test_one_command_replaces_a_running_exchange_and_no_slip_does(tmp_path):
     config = load(write_exchange_folder(tmp_path, free_base_port(), changes, with_pages=True))
     try:
         typed(config, "up", "--detach", "--restart")
+        typed(config, "users", "add", "ann", "--account", "ACC1")
         typed(config, "backup", "b")
         typed(config, "accounts", "withdraw", "ACC1", "4321")
+        typed(config, "users", "password", "ann")
         pids = lifecycle.own_pids(config)
         assert "add --replace" in typed(config, "restore", "b", "--yes", answer="y", code=1)
         assert "STOP exchange" in typed(config, "restore", "b", answer="n", code=1)
@@ -72,6 +74,10 @@ def test_one_command_replaces_a_running_exchange_and_no_slip_does(tmp_path):
         assert "4,321.00" in said.partition("[y/N]")[0]
         assert said.endswith("until you run `exchange recovery confirm-restore`\n")
         assert "--restart" in lifecycle.supervisor_words(config)
+        assert "repeated: ann has had credentials replaced" in said
+        assert "must end" not in typed(config, "recovery", "confirm-restore", "--list")
+        paid = "recovery", "record-payment", "withdrawal", "ACC2", "70", "--reference", "W3"
+        assert "recorded the withdrawal: ACC2 pays 70.00" in typed(config, *paid)
         typed(config, "recovery", "confirm-restore", "--yes")
 
         typed(config, "accounts", "deposit", "ACC1", "5")

@@ -51,7 +51,7 @@ async def test_after_the_loss_of_all_disks_only_erased_data_is_unreadable(tmp_pa
     folder.mkdir()
     shutil.copy(backup / "exchange.toml", folder)
     assert "keys that this machine lacks" in await exchange.refusal(*SAVE, safe)
-    steps = [(*PUT_BACK, safe), ("restore", backup, "--yes")]
+    steps = [(*PUT_BACK, safe), ("restore", backup, "--take-over", "--yes")]
     for words in steps if keys_first else reversed(steps):
         await exchange.verb(*words)
         is_missing = words[0] == "restore" and not keys_first

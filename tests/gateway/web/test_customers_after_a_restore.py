@@ -34,7 +34,9 @@ async def test_an_empty_machine_serves_the_customers_of_a_backup(tmp_path):
 
         await exchange.stop()
         shutil.rmtree(exchange.config.data_dir)
-        said = (await exchange.command("restore", str(tmp_path / "backup"), "--yes")).stderr
+        said = (
+            await exchange.command("restore", str(tmp_path / "backup"), "--take-over", "--yes")
+        ).stderr
         assert "1 user cannot log in with an authenticator app until" in said
         await exchange.start_only("node-1", "node-2", "node-3", "gateway-web-1")
         login = {"user": ann.address, "password": PASSWORD}

@@ -245,7 +245,7 @@ def test_personal_data_outlasts_the_data_folder_but_not_its_erasure(broker: Brok
 
     shutil.rmtree(data)
     shutil.rmtree(broker.folder / "mirror" / RECORDS)  # the backup has the only records
-    broker.verb("restore", backup, "--yes")
+    broker.verb("restore", backup, "--take-over", "--yes")
     with pytest.raises(PersonalDataError, match="no backup has it"):
         PersonalData(data, []).read("ACC4")
     assert broker.verb("kyc", "person", "ACC3")["fields"] == {}

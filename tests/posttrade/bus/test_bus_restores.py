@@ -67,7 +67,7 @@ async def test_a_restore_is_announced_and_a_reset_is_refused(tmp_path, kafka_ser
         await day.stop()
         data = day.config.data_dir
         real = data.rename(tmp_path / "real")
-        await day.operate("restore", tmp_path / "close", "--yes")
+        await day.operate("restore", tmp_path / "close", "--take-over", "--yes")
         before = len(committed(kafka_server.address, prefix))
         await day.start()
         await day.operate("market", "open")
