@@ -268,6 +268,7 @@ COMMANDS = {
     "recovery confirm-restore": ("replicated_exchange.exchange.commands.recovery.confirm_restore", "Book again what a restore has undone, and confirm the loss."),
     "recovery end-quarantine": ("replicated_exchange.exchange.commands.recovery.quarantine", "Carry out quarantined commands again from now on."),
     "recovery quarantine": ("replicated_exchange.exchange.commands.recovery.quarantine", "Let the nodes reject a command that stops them all."),
+    "recovery record-payment": ("replicated_exchange.exchange.commands.recovery.record_payment", "Book a payment that was made before a restore, and is in no copy."),
     "recovery replay": ("replicated_exchange.exchange.commands.cluster.inspection", "Rebuild a state from the folder of a node, or from an archive."),
     "recovery rescue": ("replicated_exchange.exchange.commands.recovery.rescue", "Continue from a surviving node, when most disks are destroyed."),
     "recovery restore-keys": ("replicated_exchange.exchange.commands.recovery.keys", "Put saved keys back, after the loss of a disk."),
