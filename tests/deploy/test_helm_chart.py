@@ -93,6 +93,17 @@ def file_of_pods(done) -> dict:
     return tomllib.loads(base64.b64decode(encoded).decode())
 
 
+def test_no_tainted_machine_counts_as_room_for_a_pod(tmp_path: Path, text: str) -> None:
+    """Kubernetes has the policy without a feature gate from 1.26 on."""
+    values = "--set=spares=true,web.maxReplicas=6,operations.replicas=2,fixMarketData.replicas=2"
+    done = render(tmp_path, text, values, "--kube-version=1.31.0")
+    objects = filter(None, yaml.safe_load_all(done.stdout))
+    pods = [each["spec"]["template"]["spec"] for each in objects if each["kind"] == "StatefulSet"]
+    spreads = [each for pod in pods for each in pod.get("topologySpreadConstraints", ())]
+    assert len(spreads) > 1
+    assert {each["nodeTaintsPolicy"] for each in spreads} == {"Honor"}
+
+
 def test_the_autoscaler_starts_from_the_pods_that_spares_need(tmp_path: Path, text: str) -> None:
     values = "--set=web.replicas=1,web.maxReplicas=4,spares=true,monitoring.podMonitor=true"
     done = render(tmp_path, text, values, MONITOR)

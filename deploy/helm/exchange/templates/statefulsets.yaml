@@ -69,6 +69,7 @@ spec:
           labelSelector: {matchLabels: {{ $selector }}}
           maxSkew: {{ sub $kind.least 1 }}
           minDomains: 2
+          nodeTaintsPolicy: Honor  # a control plane would count as an empty machine, and stop the scaling
           whenUnsatisfiable: DoNotSchedule
       {{- end }}
       affinity:
