@@ -11,7 +11,6 @@ import dataclasses
 import difflib
 import os
 import re
-import tomllib
 from collections import Counter
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass, field, replace
@@ -77,7 +76,7 @@ from replicated_exchange.exchange.config.routing import (
 from replicated_exchange.exchange.config.sections import Addresses
 from replicated_exchange.exchange.config.signup import SignupSection, check_signup
 from replicated_exchange.exchange.config.sites import Sites, check_sites
-from replicated_exchange.exchange.config.text_file import read_text_file, toml_problem
+from replicated_exchange.exchange.config.text_file import parse_toml, read_text_file
 from replicated_exchange.exchange.config.trading_day import TradingDaySection, check_trading_day
 from replicated_exchange.exchange.config.tuning import Tuning, check_tuning
 from replicated_exchange.exchange.data_files import NO_ROUTER, SPARE_RECORDS
@@ -578,9 +577,9 @@ def load(path: Path | None, added: added_sessions.Added | None = None) -> Config
     example = "exchange init my-exchange writes my-exchange/exchange.toml"
     text = read_text_file(location.present_file(path), example)
     try:
-        document = _document_of(text) if len(text) <= _KEPT_LENGTH_MAX else tomllib.loads(text)
-    except tomllib.TOMLDecodeError as error:
-        raise ConfigError(str(path), toml_problem(text, str(error)), example) from error
+        document = _document_of(text) if len(text) <= _KEPT_LENGTH_MAX else parse_toml(text)
+    except ValueError as error:
+        raise ConfigError(str(path), str(error), example) from error
     # A link is not followed, so that a reload finds its new target. Kubernetes updates files so.
     source = path.parent.resolve() / path.name
     folder, notes = path.resolve().parent, []
@@ -603,7 +602,7 @@ def change_mark(source: Path) -> tuple[int, ...]:
 @lru_cache(maxsize=4)
 def _document_of(text: str) -> dict[str, Any]:
     """Each command of an embedded exchange reads the file. Nothing may change the result."""
-    return tomllib.loads(text)
+    return parse_toml(text)
 
 
 def resolved(

@@ -9,8 +9,10 @@ from __future__ import annotations
 
 import codecs
 import re
+import tomllib
+from collections.abc import ValuesView
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 from replicated_exchange.exchange.config.errors import ConfigError
 
@@ -25,6 +27,13 @@ _BYTE_ORDER_MARKS: Final = (
     (codecs.BOM_UTF16_LE, "utf-16-le"),
     (codecs.BOM_UTF16_BE, "utf-16-be"),
 )
+_DEPTH_MAX: Final = 20
+_TOO_DEEP: Final = (
+    f"has lists or tables more than {_DEPTH_MAX} levels deep: remove the surplus brackets or dots"
+)
+_DIGITS_MAX: Final = 100
+_NUMBER_END: Final = 10**_DIGITS_MAX
+_LONG_NUMBER: Final = re.compile(r"[=\[,]\s{0,80}[-+]?(0[xob])?[0-9A-Fa-f_]{80}")
 _DECLARED_TWICE = re.compile(r"Cannot declare \((.*)\) twice")
 _LINE = re.compile(r"at line (\d+)")
 _SLIPS: Final = (
@@ -77,7 +86,35 @@ def first_line(start: bytes) -> str:
         raise ValueError(f"the line is not {encoding.upper()}: save the file as UTF-8") from error
 
 
-def toml_problem(text: str, error: str) -> str:
+def parse_toml(text: str) -> dict[str, Any]:
+    """The document of a user's text. Raises ValueError, whose text can follow the file's name."""
+    try:
+        document = tomllib.loads(text)
+    except tomllib.TOMLDecodeError as error:
+        raise ValueError(_toml_problem(text, str(error))) from error
+    except RecursionError:
+        raise ValueError(_TOO_DEEP) from None
+    except ValueError:  # Python converts only so many digits
+        raise ValueError(_long_number(text)) from None
+    # The reader accepts values that are too deep or too long for a later message to print.
+    level: list[object] = [document]
+    for _ in range(_DEPTH_MAX):
+        if any(isinstance(each, int) and abs(each) >= _NUMBER_END for each in level):
+            raise ValueError(_long_number(text))
+        inner = (each.values() if isinstance(each, dict) else each for each in level)
+        level = [value for each in inner if isinstance(each, list | ValuesView) for value in each]
+    if level:
+        raise ValueError(_TOO_DEEP)
+    return document
+
+
+def _long_number(text: str) -> str:
+    found = _LONG_NUMBER.search(text)
+    place = f"line {text.count('\n', 0, found.start()) + 1}: " if found else ""
+    return f"{place}a number has more than {_DIGITS_MAX} digits: correct it"
+
+
+def _toml_problem(text: str, error: str) -> str:
     """Explain an error of the TOML reader in plain words."""
     lines = text.splitlines()
     table, place = _DECLARED_TWICE.search(error), _LINE.search(error)

@@ -4,7 +4,6 @@
 from __future__ import annotations
 
 import re
-import tomllib
 from collections.abc import Callable, Collection, Iterable
 from difflib import get_close_matches
 from enum import StrEnum
@@ -12,7 +11,7 @@ from pathlib import Path
 from typing import Any, Final, NamedTuple, TypeAlias
 
 from replicated_exchange.exchange.config.errors import ConfigError
-from replicated_exchange.exchange.config.text_file import read_text_file, toml_problem
+from replicated_exchange.exchange.config.text_file import parse_toml, read_text_file
 from replicated_exchange.market.messages import SECOND_NS
 
 MOST_EVENTS: Final = 1_000
@@ -97,9 +96,9 @@ def load_scenario(name_or_path: str | Path, symbols: Collection[str]) -> Scenari
 def parse_scenario(text: str, symbols: Collection[str], source: str = "scenario") -> Scenario:
     """The events of a TOML text, by time. Raises ScenarioError, whose lines start with `source`."""
     try:
-        document = tomllib.loads(text)
-    except (ValueError, RecursionError) as error:
-        raise ScenarioError(f"{source}: {toml_problem(text, str(error))}") from error
+        document = parse_toml(text)
+    except ValueError as error:
+        raise ScenarioError(f"{source}: {error}") from error
     tables = document.pop("event", [])
     problems = [f"{key[:40]!r} is unknown: a file has only [[event]] tables" for key in document]
     if not isinstance(tables, list) or not all(isinstance(each, dict) for each in tables):

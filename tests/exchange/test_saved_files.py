@@ -56,6 +56,11 @@ def test_the_same_file_saved_in_another_way_means_the_same(tmp_path: Path, conte
         (b"base_port = 1\n[fix]\nx = \x00\n", ["is not TOML", "line 3"]),
         ("log_level = “info”".encode(), ["line 1", 'typographic: type " instead']),
         ("base_port\u00a0= 7".encode(), ["line 1", "a non-standard space character"]),
+        pytest.param(b"x = " + b"[" * 5_000, ["more than 20 levels"], id="brackets"),
+        pytest.param(b"base_port = " + b"[" * 200 + b"]" * 200, ["20 levels"], id="closed"),
+        pytest.param(b"[" + b"fix." * 900 + b"x]", ["more than 20 levels"], id="dots"),
+        pytest.param(b"\nbase_port = " + b"9" * 5_000, ["line 2", "100 digits"], id="decimal"),
+        pytest.param(b"base_port = [0x" + b"f" * 5_000 + b"]", ["line 1", "100 digits"], id="hex"),
         (b"[fix]\nsession_start = 7:00", ["line 2", 'needs quotes, such as "09:30:00"']),
         (
             b"[trading_day]\nenabled = false\n[fix]\n[trading_day]\nenabled = true\n",

@@ -34,7 +34,7 @@ def test_a_scenario_of_each_kind_is_shipped_and_fits_any_market():
     ("text", "problem"),
     [
         ("[[event]", "is not TOML"),
-        ("x = " + "[" * 5_000, "is not TOML"),
+        ("x = " + "[" * 5_000, "more than 20 levels deep"),
         ("# nothing", "it has no event"),
         ('[event]\nkind = "news"', "two pairs of brackets"),
         ('[[events]]\nkind = "news"', "'events' is unknown"),

@@ -5,7 +5,6 @@ The exchange.toml in the backup shows what is real. backups/post_trade.py checks
 
 from __future__ import annotations
 
-import tomllib
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
@@ -18,7 +17,7 @@ from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.file import FILE_NAME, Config, read_table
 from replicated_exchange.exchange.config.kafka import Kafka
 from replicated_exchange.exchange.config.kyc import KycSection
-from replicated_exchange.exchange.config.text_file import read_text_file
+from replicated_exchange.exchange.config.text_file import parse_toml, read_text_file
 from replicated_exchange.exchange.data_files import NO_ROUTER
 from replicated_exchange.exchange.folders.personal_data import KEYS
 from replicated_exchange.exchange.records.outside_records import archive_owner
@@ -63,8 +62,8 @@ def _shared(config: Config, backup: Path, manifest: Manifest) -> Iterator[str]:
 
 def _real[Section](backup: Path, name: str, section: type[Section]) -> Section:
     """One table of the backup's file. The whole file may need CSV files, which no backup has."""
-    with suppress(ConfigError, tomllib.TOMLDecodeError):
-        document = tomllib.loads(read_text_file(backup / FILE_NAME, ""))
+    with suppress(ConfigError, ValueError):
+        document = parse_toml(read_text_file(backup / FILE_NAME, ""))
         return read_table(name, section, document.get(name, {}))
     return section()
 
