@@ -54,7 +54,7 @@ def read_learned(folder: Path) -> Learned | None:
         return Learned(str(found["exchange"]), membership_of(found["membership"]))
     except FileNotFoundError, NotADirectoryError:
         return None
-    except (OSError, ValueError, TypeError, KeyError, OverflowError) as error:
+    except (OSError, ValueError, TypeError, KeyError, OverflowError, RecursionError) as error:
         raise ValueError(
             f"{path} is not used ({error}). The nodes replace it if one of those in exchange.toml "
             "answers; otherwise copy it from another machine"

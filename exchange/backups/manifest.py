@@ -194,7 +194,7 @@ def read_manifest(folder: Path) -> Manifest:
             raise damaged
     except OSError as error:
         raise BackupError(f"{path}: cannot be read: {error.strerror}") from error
-    except (ValueError, KeyError, TypeError) as error:
+    except (ValueError, KeyError, TypeError, RecursionError) as error:
         raise damaged from error
     version = facts.pop("format")
     if version not in range(1, FORMAT_VERSION + 1):

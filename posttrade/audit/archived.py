@@ -138,7 +138,7 @@ class Stretch:
             self.tree = Tree(str(facts["exchange"]), int(facts["first_event"]), salt_key)
             self.start = int(facts["size_before"])
             self.keys = [Key.parse(each) for each in facts["keys"]]
-        except (ValueError, KeyError, TypeError) as error:
+        except (ValueError, KeyError, TypeError, OverflowError, RecursionError) as error:
             raise Invalid(f"{folder}{_DESCRIPTION} cannot be read: {error}") from error
         if self.tree.origin != self.checkpoint.origin or not 0 <= self.start < self.checkpoint.size:
             raise Invalid(f"{folder}{_DESCRIPTION} does not describe the tree of its checkpoint")

@@ -160,7 +160,7 @@ def _warn_of_other_names(setup: files.Setup, watched: list[files.Target]) -> Non
     """After a change of the name, Prometheus would scrape each process twice."""
     own = [group["targets"] for group in files.targets(watched, setup.name)]
     for path in sorted(Path(setup.folder, "targets").glob("*.json")):
-        with contextlib.suppress(OSError, ValueError, LookupError, TypeError):
+        with contextlib.suppress(OSError, ValueError, LookupError, TypeError, RecursionError):
             groups = json.loads(path.read_bytes())
             if path.stem != setup.name and any(group["targets"] in own for group in groups):
                 warn(f"{path} has the same targets, so each alert would fire twice: remove it")
