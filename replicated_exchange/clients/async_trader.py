@@ -56,6 +56,7 @@ _STREAM_LAG_S: Final = 5.0
 _LIST_LAG_S: Final = 0.6
 """A gateway keeps its list of instruments for half a second."""
 _PAGE: Final = 500
+_OWN_ID: Final = re.compile(r"t([0-9a-f]{8})-[0-9a-f]{16}")
 _START: Final[int | str] = 0
 ORDER_IS_CLOSED: Final = 42210000
 _status: Final = one_of("open", "partially_filled", "filled", "canceled", "expired", "rejected")
@@ -387,11 +388,13 @@ class AsyncTrader:
     # ---- internal ----
 
     async def _enter(self, body: Json) -> Order:
+        # Only the caller can know of an attempt before a restart, and an ID of ours has its time.
+        stated = body.pop("firstSent", "") or _time_in(body.get("clientOrderId", ""))
         name = body.setdefault("clientOrderId", _new_id())
         first = self._in_doubt.get(name)
         is_copy = first is not None and first[0] == body
         if first is None or not is_copy:
-            first = body, self._stream.position, system.now(UTC).isoformat()
+            first = body, self._stream.position, stated or system.now(UTC).isoformat()
         _, before, sent = first
 
         async def find_order() -> Json | None:
@@ -404,9 +407,10 @@ class AsyncTrader:
                     return found if is_ours else None
             return None
 
+        dated = body | {"firstSent": stated} if stated and not is_copy else body
         try:
             answer = await self._gateways.ask(
-                "POST", "/v1/orders", None, body, find_order, first_sent=sent, is_in_doubt=is_copy
+                "POST", "/v1/orders", None, dated, find_order, first_sent=sent, is_in_doubt=is_copy
             )
         except OutcomeUnknown:
             self._in_doubt[name] = first
@@ -474,7 +478,13 @@ class AsyncTrader:
 
 
 def _new_id() -> str:
-    return system.token_hex(12)
+    return f"t{int(system.time()):x}-{system.token_hex(8)}"
+
+
+def _time_in(name: str) -> str:
+    """The time at which `_new_id` has made this ID; empty for any other."""
+    found = _OWN_ID.fullmatch(name)
+    return datetime.fromtimestamp(int(found[1], 16), UTC).isoformat() if found else ""
 
 
 def _text(name: str, value: str | None) -> str | None:

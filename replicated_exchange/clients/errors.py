@@ -26,7 +26,8 @@ class Unavailable(ExchangeError):
 
 class OutcomeUnknown(ExchangeError):
     """The request has no result yet, and may still take effect. It is safe to repeat it with
-    `client_order_id`: on the same trading day, and for an order of the same trader also later.
+    `client_order_id`: on the same trading day, and for an order also later. A restarted program
+    that has chosen the ID itself must then give `first_sent`, too.
     After a long outage the copy may raise Rejected with EXCHANGE_WAS_AWAY."""
 
     def __init__(self, text: str, client_order_id: str = "") -> None:

@@ -44,6 +44,7 @@ class OrderOptions(TypedDict, total=False):
     stop_loss_limit: Price | None
     oco: bool | None
     book: str | None
+    first_sent: datetime | str | None
 
 
 class ChangeOptions(TypedDict, total=False):
@@ -112,6 +113,7 @@ _FIELDS: Final[dict[str, tuple[str, Callable[[str, Any], object]]]] = {
     ),
     "expire_time": ("expireTime", time_text),
     "client_order_id": ("clientOrderId", checked_text),
+    "first_sent": ("firstSent", time_text),
     "stop_price": ("stopPrice", amount_text),
     "trail_amount": ("trailAmount", amount_text),
     "trail_percent": ("trailPercent", amount_text),

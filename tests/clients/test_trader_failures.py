@@ -164,6 +164,21 @@ def test_a_repeat_after_an_unknown_outcome_is_safe_on_the_next_day(
     assert dated == ([False, True, True, False] if knows_the_field else [True, False, False])
 
 
+@pytest.mark.parametrize("own_id", [None, "rebalance"])
+def test_a_restarted_bot_repeats_its_order_safely_on_a_later_day(exchange, ann, bob, own_id):
+    bob.sell("AAPL", 100, 100, time_in_force="gtc")
+    saved = {"first_sent": exchange.now} if own_id else {}
+    first = ann.buy("AAPL", 10, 100, client_order_id=own_id, **saved)
+    exchange.run("market", "end-day")
+    exchange.advance(hours=20)
+    exchange.run("market", "open")
+    again = ann.buy("AAPL", 10, 100, client_order_id=first.client_order_id, **saved)
+    assert (again.id, ann.position("AAPL")) == (first.id, 10)
+    today = {"first_sent": exchange.now} if own_id else {}
+    assert ann.buy("AAPL", 10, 100, client_order_id=own_id, **today).id != first.id
+    assert ann.position("AAPL") == 20
+
+
 def test_updates_are_neither_lost_nor_doubled_through_kills(exchange, ann, bob):
     order = ann.sell("AAPL", 10, 100)
     quotes = ann.watch_quotes("AAPL", timeout=5)

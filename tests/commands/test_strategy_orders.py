@@ -29,6 +29,7 @@ ORDERS = [
     (5, 99, {"take_profit": 90, "self_trade_group": 3, "self_trade_action": "decrement"}),
     (5, 99, {"take_profit": 90, "stop_loss": 110, "stop_loss_limit": 111}),
     (5, 110, {"stop_loss": 90, "oco": True}),
+    (5, 99, {"client_order_id": "a", "first_sent": "2030-01-31T16:00:00Z"}),
 ]
 
 
