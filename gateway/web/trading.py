@@ -100,10 +100,7 @@ _WITHOUT_NAME: Final[dict[int, str]] = {
     CommandKind.ENTER_ORDER: _SAME_NAME,
     CommandKind.ENTER_LINKED_ORDERS: _SAME_NAME,
     CommandKind.ENTER_NOTIONAL_ORDER: _SAME_NAME,
-    CommandKind.CLOSE_POSITION: (
-        "a second request could close the position twice, so first ask this gateway for the "
-        "order with the client order ID {name}"
-    ),
+    CommandKind.CLOSE_POSITION: _SAME_NAME,
     CommandKind.CHANGE_ORDER: "read the order at this gateway before you change it again",
     CommandKind.CANCEL_ORDER_BY_ID: "send it again, which does no harm",
     CommandKind.CANCEL_ORDERS: "send it again, which also cancels the orders entered since",

@@ -8,6 +8,7 @@ from typing import Final, NamedTuple
 
 from msgspec import Raw, Struct
 
+from replicated_exchange.cluster.machine import system
 from replicated_exchange.gateway.http.endpoint import Access, Answer, Call, Route
 from replicated_exchange.gateway.http.errors import ApiError, Code
 from replicated_exchange.gateway.http.fields import quantity
@@ -16,20 +17,23 @@ from replicated_exchange.gateway.web.alpaca.assets import ASSET_CLASS, EXCHANGE,
 from replicated_exchange.gateway.web.alpaca.day_costs import DayCosts, DayPosition
 from replicated_exchange.gateway.web.alpaca.facts import Facts
 from replicated_exchange.gateway.web.alpaca.ids import named_uuid
-from replicated_exchange.gateway.web.alpaca.models import order_answer
+from replicated_exchange.gateway.web.alpaca.models import Name, order_answer
 from replicated_exchange.gateway.web.alpaca.parameters import Json, invalid
 from replicated_exchange.gateway.web.alpaca.texts import in_alpacas_terms
+from replicated_exchange.gateway.web.order_entry import Unanswered
 from replicated_exchange.gateway.web.sources import OrderSources
-from replicated_exchange.gateway.web.trading import Trading
+from replicated_exchange.gateway.web.trading import Entered, Trading
 from replicated_exchange.oms.commands import WHOLE_POSITION
 from replicated_exchange.oms.price import money_text
 from replicated_exchange.oms.queries.public_facts import ListingFacts
 from replicated_exchange.oms.state.reference_data import is_symbol
+from replicated_exchange.oms.state.repeats import REPEAT_NS
 
 VENUES_WITHIN_S = 5.0
 """The longest wait for pending cancels before all positions are closed."""
 _PERCENTAGE: Final = re.compile(r"([0-9]{1,3})(?:\.([0-9]{0,9}))?")
 _CLOSED_AT_ONCE: Final = 100
+_DOUBTS_MAX: Final = 10_000
 _IN_ONE_CURRENCY: Final = dict.fromkeys(
     ("swap_rate", "avg_entry_swap_rate", "prev_swap_rate", "usd")
 )
@@ -49,10 +53,28 @@ class Held(NamedTuple):
 
 
 class CloseQuery(Struct):
-    """How much of a position is closed; all of it without either parameter."""
+    """How much of a position is closed; all of it without either parameter. `client_order_id` is an
+    addition to Alpaca's API, and makes a retry safe."""
 
     qty: str | None = None
     percentage: str | None = None
+    client_order_id: Name | None = None
+
+
+class _Part(NamedTuple):
+    """The content of a request that closes a part of a position."""
+
+    account: str
+    symbol: str
+    shares: int
+    percent: int
+
+
+class _Doubt(NamedTuple):
+    """The client order ID of a request whose outcome its client does not know, and its time."""
+
+    name: str
+    sent_ns: int
 
 
 class CloseAllQuery(Struct):
@@ -69,6 +91,7 @@ class PositionHandlers:
         self._sources = sources
         self._facts = facts
         self._day_costs = DayCosts(trading.lookup)
+        self._in_doubt: dict[_Part, _Doubt] = {}
 
     def routes(self) -> list[Route]:
         """The routes of this file."""
@@ -105,7 +128,37 @@ class PositionHandlers:
         symbol = await self._facts.symbol_of(call.path("symbol"))
         if not is_symbol(symbol):
             raise _no_position()
-        return await self._close(call.identity.user.account, symbol, shares, percent, memo)
+        part = _Part(call.identity.user.account, symbol, shares, percent)
+        with in_alpacas_terms():
+            entered = await self._close_once(part, call.query.client_order_id or None, memo)
+        return order_answer(entered.order)
+
+    async def _close_once(self, part: _Part, name: str | None, memo: bytes) -> Entered:
+        """Alpaca's clients cannot name this request. So the next equal one after an unknown outcome
+        counts as its retry, and gets the same name."""
+        if name or not (part.shares or part.percent):  # a whole position cannot be closed twice
+            return await self._trading.close_position(*part, name, memo=memo)
+        now_ns, doubt = system.time_ns(), self._in_doubt.get(part)
+        name = doubt.name if doubt and now_ns < doubt.sent_ns + REPEAT_NS else None
+        try:
+            entered = await self._trading.close_position(*part, name, memo=memo)
+        except Unanswered as error:
+            self._note(part, _Doubt(error.name, now_ns))
+            raise
+        except ApiError as error:
+            if name:
+                self._note(part, _Doubt(name, now_ns) if error.status in (429, 503) else None)
+            raise
+        if name:
+            self._note(part, None)
+        return entered
+
+    def _note(self, part: _Part, doubt: _Doubt | None) -> None:
+        self._in_doubt.pop(part, None)
+        if doubt is not None:
+            self._in_doubt[part] = doubt
+        if len(self._in_doubt) > _DOUBTS_MAX:
+            del self._in_doubt[next(iter(self._in_doubt))]
 
     async def close_all(self, call: Call) -> Answer:
         """DELETE /v2/positions."""
@@ -124,7 +177,7 @@ class PositionHandlers:
                         f"an order in {symbol} has shares at another venue, so its cancel is "
                         "pending and the position was not closed: send this request again",
                     )
-                order = await self._close(account, symbol, 0, 0, memo)
+                order = await self._close(account, symbol, memo)
             except ApiError as error:
                 body = {"code": int(error.code), "message": error.detail, "symbol": symbol}
                 return {"symbol": symbol, "status": error.status, "order_id": None, "body": body}
@@ -137,13 +190,9 @@ class PositionHandlers:
             closed += await asyncio.gather(*map(close, symbols[first : first + _CLOSED_AT_ONCE]))
         return Answer(closed, 207)
 
-    async def _close(
-        self, account: str, symbol: str, shares: int, percent: int, memo: bytes
-    ) -> Json:
+    async def _close(self, account: str, symbol: str, memo: bytes) -> Json:
         with in_alpacas_terms():
-            entered = await self._trading.close_position(
-                account, symbol, shares, percent, memo=memo
-            )
+            entered = await self._trading.close_position(account, symbol, memo=memo)
         return order_answer(entered.order)
 
     async def _positions(self, account: str, symbol: str | None) -> list[Json]:

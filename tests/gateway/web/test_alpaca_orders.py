@@ -18,6 +18,7 @@ from support.web_lab import Site
 
 from replicated_exchange.gateway.web.alpaca.day_costs import DayCosts, DayPosition
 from replicated_exchange.gateway.web.alpaca.models import order_answer
+from replicated_exchange.gateway.web.order_entry import WebOrderEntry
 from replicated_exchange.gateway.web.orders import Order
 from replicated_exchange.harness.deadlines import scaled
 from replicated_exchange.matching.types import Side
@@ -458,6 +459,36 @@ async def test_without_a_majority_the_copy_of_a_sale_is_not_denied(site: Site) -
     await exchange.wait_until_whole()
     assert (copy.status, copy.body) == (200, first)
     assert (unknown.status, unknown.body["code"]) == (503, 50310004)
+
+
+async def test_a_repeated_request_closes_a_part_only_once(site: Site, monkeypatch) -> None:
+    ann, bob = Desk(site.lab, site.ann), Desk(site.lab, site.bob)
+    for symbol in ("PART", "HALF"):
+        await listed_anew(site, symbol)
+        await ann.buys_from(bob, symbol, 100, "100.00")
+        await bob.order(symbol, "buy", 100, "100.00")
+    paths = "/v2/positions/PART?qty=10", "/v2/positions/HALF?percentage=50"
+
+    async def held():
+        return [(await ann.get(path.partition("?")[0]))["qty"] for path in paths]
+
+    async def no_answer_in_time(entry, request):
+        return False
+
+    with monkeypatch.context() as patch:
+        patch.setattr(WebOrderEntry, "answer", no_answer_in_time)
+        for _ in range(2):
+            unknown = await asyncio.gather(*(ann.ask("DELETE", path) for path in paths))
+            assert [each.body["code"] for each in unknown] == [50310004] * 2
+    await ann.until("/v2/positions/HALF", lambda position: position["qty"] == "50")
+    for left in (["90", "50"], ["80", "25"]):  # the retry, and then a new request
+        for path in paths:
+            await ann.ok("DELETE", path)
+        assert await held() == left
+
+    named, other = f"{paths[0]}&client_order_id=once", Desk(site.lab, site.ann, 2)
+    assert (await ann.ok("DELETE", named))["id"] == (await other.ok("DELETE", named))["id"]
+    assert await held() == ["70", "25"]
 
 
 @pytest.mark.parametrize("seed", range(3))

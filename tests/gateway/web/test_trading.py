@@ -379,8 +379,7 @@ def test_without_a_majority_every_request_ends_and_none_denies_what_may_happen(
             "send it again with the client order ID change",
             "send it again, which does no harm",
             "send it again, which also cancels the orders entered since",
-            "a second request could close the position twice, so first ask this gateway for "
-            f"the order with the client order ID {closing.client_id}",
+            f"send it again with the client order ID {closing.client_id}",
         ]
         assert [(o.client_id, o.status) for o in lookup.pending("ACC1")][1:] == [
             ("pending", PENDING)
