@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Collection
-from itertools import chain, repeat
+from collections.abc import Collection, Sequence
+from itertools import batched, chain, repeat
 from typing import Annotated, Any, Final, NamedTuple
 
 import msgspec
@@ -17,8 +17,9 @@ from replicated_exchange.marketdata.depth import FeedError, MarketDepth
 from replicated_exchange.marketdata.feed import DatedMessage
 from replicated_exchange.marketdata.instrument_details import DetailsPage
 from replicated_exchange.marketdata.instrument_facts import FactsPage
-from replicated_exchange.marketdata.publisher import MAX_QUERY_MESSAGES, SINK_NAME
+from replicated_exchange.marketdata.publisher import MAX_QUERY_BUSTS, MAX_QUERY_MESSAGES, SINK_NAME
 from replicated_exchange.marketdata.snapshot_pieces import BooksFromPieces, Piece
+from replicated_exchange.marketdata.trades import Break
 from replicated_exchange.oms.calendar import TradeDateFacts, ZoneChange
 from replicated_exchange.oms.queries import catalog
 from replicated_exchange.oms.queries.indices import Composition, Levels
@@ -111,6 +112,18 @@ class Nodes:
         """The facts about the instruments from index `first` on."""
         page: FactsPage | None = await self._ask(["facts", first], FactsPage)
         return page
+
+    async def with_shares(self, breaks: Sequence[Break]) -> list[Break]:
+        """The breaks with the shares and the prices of their trades, as far as a node has them."""
+        found: list[Break] = []
+        for part in batched(breaks, MAX_QUERY_BUSTS, strict=False):
+            request = ["busts", [each.match_number for each in part]]
+            answer = await self._ask(request, list[tuple[int, int]])
+            if answer is None or len(answer) != len(part):
+                return [*found, *breaks[len(found) :]]
+            for each, (shares, price) in zip(part, answer, strict=True):
+                found.append(each._replace(shares=shares, price=price))
+        return found
 
     async def details(self, page: int) -> DetailsPage | None:
         """A page of the details of instruments."""

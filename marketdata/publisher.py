@@ -40,6 +40,7 @@ if TYPE_CHECKING:
     from replicated_exchange.oms.state.exchange_state import ExchangeState
 
 SINK_NAME = "itch"
+MAX_QUERY_BUSTS = 1_000
 MAX_QUERY_MESSAGES = 2_000
 MAX_QUERY_BYTES = 256 << 10
 _LINES = {NodeRole.LEADER: 0, NodeRole.STANDBY: 1}
@@ -103,6 +104,7 @@ class ItchPublisher:
       marketdata.feed.DatedMessages for the messages from `first` on
     * ["facts", first] -> a marketdata.instrument_facts.FactsPage
     * ["details", page] -> a marketdata.instrument_details.DetailsPage
+    * ["busts", match numbers] -> the shares and the price of each busted trade; 0 if unknown
     * ["revision"] -> a number that changes when those facts may have changed without a message
     * ["position"] -> the next message number
     * ["status"] -> a dict of counts
@@ -224,6 +226,11 @@ class ItchPublisher:
                 return facts_page(state, first, self.feed.next_sequence_number)
             case ["details", int(page)] if 0 <= page <= len(state.listings):
                 return details_page(state, page, self.feed.next_sequence_number)
+            case ["busts", [*numbers]] if len(numbers) <= MAX_QUERY_BUSTS and all(
+                isinstance(each, int) for each in numbers
+            ):
+                busts = map(state.trades.busted.get, numbers)
+                return [(each.quantity, each.price) if each else (0, 0) for each in busts]
             case ["revision"]:
                 return self._first_revision + self.feed.revisions
             case ["dates", int(first)]:
@@ -237,7 +244,7 @@ class ItchPublisher:
         raise ValueError(
             "no such query; supported are ['messages', session, first, count], ['books', "
             "session, key], ['dates', first], ['facts', first], ['details', page], ['revision'], "
-            "['position'], ['status']"
+            "['busts', match numbers], ['position'], ['status']"
         )
 
     def day_files(self) -> tuple[Path, list[tuple[str, int]]]:

@@ -78,11 +78,14 @@ class TradePrint(NamedTuple):
 
 
 class Break(NamedTuple):
-    """Message `number` breaks a trade."""
+    """Message `number` breaks a trade. The feed lacks its shares and price, so they are 0 until a
+    node has supplied them."""
 
     number: int
     symbol: str
     match_number: int
+    shares: int = 0
+    price: int = 0
 
 
 class TradeTape:

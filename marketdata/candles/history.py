@@ -240,6 +240,7 @@ class TradeHistory:
             return
         # The node that supplied the books may have been behind the one at the previous start.
         trades, breaks = _dated(waiting.between(stored, end), self._dates)
+        breaks = await self._nodes.with_shares(breaks)
         await self._do(lambda store: store.add(trades, breaks, end))
         if self.failed is None:
             waiting.drop_before(end)
@@ -303,6 +304,7 @@ class TradeHistory:
     async def _store_part(self, tape: TradeTape, gap: tuple[int, int], number: int) -> bool:
         """Store the trades of a gap up to message `number`; False if that fails."""
         trades, breaks = _dated(tape, self._dates)
+        breaks = await self._nodes.with_shares(breaks)
         await self._do(lambda store: store.fill(trades, breaks, gap, number))
         self.version += 1
         return self.failed is None

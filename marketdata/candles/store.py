@@ -269,10 +269,10 @@ class CandleStore:
         """Store a gap's trades up to message `next_number`; the rest remains a gap."""
         first, end = gap
         with self._database as database:
-            self._take(trades, breaks)
             database.execute("DELETE FROM gaps WHERE first = ?", (first,))
             if next_number < end:
                 database.execute("INSERT INTO gaps VALUES (?, ?)", (next_number, end))
+            self._take(trades, breaks)
 
     def cut_back(self, last: int) -> bool:
         """Undo all messages after number `last`; False if there are none. If the trades of its
@@ -454,7 +454,7 @@ class CandleStore:
         printed = {minute: candle for minute, rows in kept.items() if (candle := candle_of(rows))}
         self._join(printed)
         for each in (*sorted(broken_before), *breaks):
-            self._break(*each)
+            self._break(each)
         if printed:
             self._forget_old_trades(max(minute_s for _, minute_s in printed))
 
@@ -474,34 +474,64 @@ class CandleStore:
                 joined[key] = join(joined[key], candle) if key in joined else candle
         self._database.executemany(_JOIN, [key + candle for key, candle in joined.items()])
 
-    def _break(self, number: int, symbol: str, match_number: int) -> None:
+    def _break(self, broken: Break) -> None:
         """Take a trade out of its candles."""
-        database = self._database
+        database, symbol, match_number = self._database, broken.symbol, broken.match_number
         text = "INSERT OR IGNORE INTO breaks (match_number, symbol, number) VALUES (?, ?, ?)"
-        database.execute(text, (match_number, symbol, number))
+        database.execute(text, (match_number, symbol, broken.number))
         found = database.execute(
             "SELECT DISTINCT minute_s FROM trades"
             " WHERE symbol = ? AND first_match <= ? AND last_match >= ?",
             (symbol, match_number, match_number),
         ).fetchall()
+        is_stored = False
         for (minute_s,) in found:
             minute = (symbol, minute_s)
             trades = self.trades_of(minute)
-            parts = [each for each in trades if each.match_number == match_number and each.is_part]
+            own = [each for each in trades if each.match_number == match_number]
+            is_stored |= bool(own)
+            # The feed shows only the displayed shares of an auction's trade.
+            parts = [
+                each._replace(shares=broken.shares or each.shares) for each in own if each.is_part
+            ]
             if parts and not _has_whole(trades, match_number):
                 minute = (symbol, self._end_of_auction(minute, match_number))
-                trades = self.trades_of(minute)
-            rest = without([*set(parts).difference(trades), *trades], match_number)
-            if rest != trades:
-                before, after = set(trades), set(rest)
-                changes = (
-                    packed(sorted(each)).tobytes() for each in (before - after, after - before)
-                )
-                database.execute(
-                    "UPDATE breaks SET minute_s = ?, removed = ?, added = ? WHERE match_number = ?",
-                    (minute[1], *changes, match_number),
-                )
-                self._replace(minute, rest)
+            self._take_out(minute, match_number, parts)
+        if broken.shares and not is_stored:
+            self._break_undisplayed(broken)
+
+    def _break_undisplayed(self, broken: Break) -> None:
+        """An auction's trade between two undisplayed orders has no message. It is a part of the
+        next print, unless it is missing for another reason: a gap before that print."""
+        symbol, match_number = broken.symbol, broken.match_number
+        text = "SELECT DISTINCT minute_s FROM trades WHERE symbol = ? AND last_match > ? ORDER BY 1"
+        for (minute_s,) in self._database.execute(text, (symbol, match_number)).fetchall():
+            for whole in self.trades_of((symbol, minute_s)):
+                if not whole.is_part and whole.match_number > match_number:
+                    if all(first > whole.number for first, _ in self.gaps):
+                        part = Trade(
+                            whole.number,
+                            whole.time_ns,
+                            broken.price,
+                            broken.shares,
+                            match_number,
+                            1,
+                        )
+                        self._take_out((symbol, minute_s), match_number, [part])
+                    return
+
+    def _take_out(self, minute: Minute, match_number: int, parts: list[Trade]) -> None:
+        """Remove a trade from a minute, and its `parts` from the auction. A restore can undo it."""
+        trades = self.trades_of(minute)
+        rest = without([*parts, *trades], match_number)
+        if rest != trades:
+            before, after = set(trades), set(rest)
+            changes = (packed(sorted(each)).tobytes() for each in (before - after, after - before))
+            self._database.execute(
+                "UPDATE breaks SET minute_s = ?, removed = ?, added = ? WHERE match_number = ?",
+                (minute[1], *changes, match_number),
+            )
+            self._replace(minute, rest)
 
     def _end_of_auction(self, minute: Minute, match_number: int) -> int:
         """The minute in which the auction of this trade has ended, or else the trade's own."""

@@ -196,3 +196,22 @@ def test_a_file_of_a_later_release_is_refused_and_keeps_its_version(tmp_path):
         with pytest.raises(sqlite3.Error, match="start the release that has written it"):
             CandleStore(path)
         assert database.execute("PRAGMA user_version").fetchone() == (99,)
+
+
+def test_the_nodes_supply_the_shares_that_an_auction_has_not_displayed(tmp_path: Path) -> None:
+    store = CandleStore(tmp_path / "candles")
+    store.add(of_aapl([trade(2, 0, 100, 5, is_part=1), trade(9, 0, 100, 60)]), [], 10)
+    store.add({}, [Break(10, "AAPL", 2, 20, 100), Break(11, "AAPL", 3, 30, 100)], 12)
+    assert [each[5] for each in candles(store)] == [10]
+    store.cut_back(10)
+    assert [each[5] for each in candles(store)] == [40]
+    store.add({}, [Break(11, "AAPL", 3, 30, 100), Break(12, "AAPL", 1, 10, 100)], 13)
+    assert candles(store) == []
+
+
+def test_a_busted_trade_in_a_gap_is_not_taken_for_a_part_of_the_next_one(tmp_path: Path) -> None:
+    store = CandleStore(tmp_path / "candles")
+    store.skip(5)
+    store.add(of_aapl([trade(5, 1, 100, 60)]), [Break(6, "AAPL", 2, 20, 100)], 7)
+    store.fill(of_aapl([trade(2, 0, 100, 20)]), [], (1, 5), 5)
+    assert [each[5] for each in candles(store)] == [60]
