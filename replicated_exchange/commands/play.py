@@ -9,6 +9,7 @@ from typing import Final
 import click
 
 from replicated_exchange.cluster.machine import system
+from replicated_exchange.exchange.commands import payments
 from replicated_exchange.exchange.commands.dates import clock_option
 from replicated_exchange.exchange.commands.nodes import by_partition, operator_name, partition_with
 from replicated_exchange.exchange.commands.options import (
@@ -21,7 +22,6 @@ from replicated_exchange.exchange.commands.options import (
     reraised,
     yes_option,
 )
-from replicated_exchange.exchange.commands.payments import ask_about
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.terminal.output import report, warn
 from replicated_exchange.oms.state.reference_data import is_symbol
@@ -184,7 +184,9 @@ def register(cli: click.Group) -> None:
         with reraised(Obstacle, Failed):
             missing, logins = system.run(run.examine(market, survey, plan))
             doubts = [each.doubt for each in logins if each.doubt]
-            ask_about(doubts, "Play anyway?", "nothing was played", yes=yes)
+            payments.ask_about(doubts, "Play anyway?", "nothing was played", yes=yes)
+            if doubts and not (yes or payments.is_terminal()):
+                raise Failed("nothing was played. Name the sessions, or add --yes")
             playing = run.run(market, flow, survey, plan, missing, logins)
             facts, error, warnings = system.run(playing, is_busy=True)
             report(facts, *display.tables(facts))

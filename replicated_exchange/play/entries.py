@@ -9,6 +9,7 @@ from __future__ import annotations
 import ssl
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from functools import lru_cache
 from typing import Final, NamedTuple
 
@@ -29,6 +30,9 @@ from replicated_exchange.protocols.fix import FixMessage, format_utc_timestamp
 from replicated_exchange.protocols.ouch50_appendage import Appendage
 
 LOGIN_S: Final = 15.0
+NEXT_AFTER_A_PLAY: Final = 3
+"""The MsgSeqNum that a gateway expects after a Logon with a reset and a Logout."""
+_RESET_S: Final = 2.0
 _HIGHEST_USER_REF_NUM: Final = 2**32 - 1
 _STALE: Final = reject_text(RejectReason.EXCHANGE_WAS_AWAY, Facts(""))
 _OUCH_REASONS: Final = {
@@ -116,10 +120,14 @@ class FixEntry(Entry):
     def __init__(self, login: Login, sequencer: Sequencer, on_report: Callable[[], None]) -> None:
         super().__init__(login, sequencer, on_report)
         self._prefix = f"P{system.token_hex(4)}-"
-        self._client = FixClient(
+        self._client = self._new_client(self._receive)
+
+    def _new_client(self, receive: Callable[[FixMessage, int], None]) -> FixClient:
+        login = self.login
+        return FixClient(
             login.addresses[0],
             login.name,
-            self._receive,
+            receive,
             username=login.username,
             password=login.password,
             reset_numbers=True,
@@ -142,7 +150,16 @@ class FixEntry(Entry):
         self._client.reconnect = True
 
     async def stop(self) -> None:
+        """Leave the numbers at their start, so the next play sees that no client relies on them."""
+        was_logged_on = self._client.is_logged_on
         await self._client.stop()
+        if was_logged_on:
+            client = self._new_client(lambda *_: None)
+            try:
+                with suppress(FixClientError, OSError):  # the next play then prefers other sessions
+                    await client.start(_RESET_S)
+            finally:
+                await client.stop()
 
     @property
     def last_words(self) -> str:

@@ -26,7 +26,7 @@ from replicated_exchange.gateway.fix.session_layer.settings import FixSessionSet
 from replicated_exchange.gateway.ouch.settings import OuchUserSettings
 from replicated_exchange.oms.accounts.limits import Scope
 from replicated_exchange.oms.queries import catalog
-from replicated_exchange.play.entries import Login, Obstacle
+from replicated_exchange.play.entries import NEXT_AFTER_A_PLAY, Login, Obstacle
 from replicated_exchange.play.market import Market
 
 if TYPE_CHECKING:
@@ -65,10 +65,15 @@ class _Candidate(NamedTuple):
     firm: str = ""
     is_house: bool = False
     problem: str = ""
+    is_in_use: bool = False
+    """A FIX client may rely on its sequence numbers."""
 
 
-async def choose(market: Market, wishes: Wishes, symbols: Collection[str]) -> list[Login]:
-    """The logins of the maker and of the taker, or one for both. Raises Obstacle, ConfigError."""
+async def choose(
+    market: Market, wishes: Wishes, symbols: Collection[str], *, avoids_used: bool = False
+) -> list[Login]:
+    """The logins of the maker and of the taker, or one for both. `avoids_used` is for a caller that
+    leaves its own FIX sessions at NEXT_AFTER_A_PLAY. Raises Obstacle, ConfigError."""
     config = market.config
     clients = config.by_name(_LISTS[wishes.entry])
     named = [name for name in (wishes.maker, wishes.taker) if name]
@@ -81,6 +86,8 @@ async def choose(market: Market, wishes: Wishes, symbols: Collection[str]) -> li
     candidates = await _examine(
         market, wishes.entry, {name: clients[name] for name in names}, symbols
     )
+    if not avoids_used:
+        candidates = {name: each._replace(is_in_use=False) for name, each in candidates.items()}
     for name in named:
         if candidates[name].problem:
             raise Obstacle(candidates[name].problem)
@@ -89,7 +96,9 @@ async def choose(market: Market, wishes: Wishes, symbols: Collection[str]) -> li
         raise Obstacle(f"no session is available for the replay. {candidates[names[0]].problem}")
 
     def best(other: _Candidate | None) -> _Candidate:
-        return min(free, key=lambda each: (not each.is_house, *_likeness(each, other)))
+        return min(
+            free, key=lambda each: (not each.is_house, each.is_in_use, *_likeness(each, other))
+        )
 
     maker = candidates.get(wishes.maker) or best(candidates.get(wishes.taker))
     taker = candidates.get(wishes.taker) or best(maker)
@@ -105,6 +114,12 @@ async def choose(market: Market, wishes: Wishes, symbols: Collection[str]) -> li
             doubt = (
                 f"{each.account} may belong to a member, and the trades of {each.name} will change "
                 "its cash and positions: choose the sessions with --maker and --taker"
+            )
+            login = login._replace(doubt=doubt)
+        elif each.name not in named and each.is_in_use:
+            doubt = (
+                f"a client has used {each.name}, and the play would reset its sequence numbers: "
+                "choose the sessions with --maker and --taker"
             )
             login = login._replace(doubt=doubt)
         logins.append(login)
@@ -124,7 +139,9 @@ async def _examine(
     statuses = [
         row for row in await market.ask(catalog.STATUSES) if row["symbol"] in ("", *symbols)
     ]
-    connected = await connected_sessions(market.config, entry)
+    rows = await _sessions_at_gateways(market.config, entry)
+    connected = {name for name, row in rows if row["peer"]}
+    used = {name for name, row in rows if row.get("next_in", 0) > NEXT_AFTER_A_PLAY}
     found = {}
     for name, client in clients.items():
         if name not in accounts:
@@ -142,7 +159,9 @@ async def _examine(
         elif isinstance(client, OuchUserSettings) and client.self_trades:
             problem = f"{name} has self_trades, which would prevent the trades: choose another user"
         is_house = facts.get("type", "house") == "house"
-        found[name] = _Candidate(name, facts["account"], facts["firm"], is_house, problem)
+        found[name] = _Candidate(
+            name, facts["account"], facts["firm"], is_house, problem, name in used
+        )
     return found
 
 
@@ -162,17 +181,22 @@ def _stop_of(market: Market, statuses: Iterable[answers.Status], parties: dict[s
 
 async def connected_sessions(config: Config, entry: str) -> set[str]:
     """The sessions in use, as far as the pages of the gateways can be reached from here."""
+    return {name for name, row in await _sessions_at_gateways(config, entry) if row["peer"]}
 
-    async def at(address: Any) -> list[str]:
+
+async def _sessions_at_gateways(config: Config, entry: str) -> list[tuple[str, Any]]:
+    """The name and the row of each session on the pages of the gateways."""
+
+    async def at(address: Any) -> list[tuple[str, Any]]:
         with contextlib.suppress(*CONNECT_ERRORS):
             rows = await get_json(address, "/sessions")
-            return [row.get("comp_id") or row["username"] for row in rows if row["peer"]]
+            return [(row.get("comp_id") or row["username"], row) for row in rows]
         return []
 
     places = config.all_partitions() if entry == "fix" else [config]  # home has common sessions
     gateways = [one for each in places for one in each.processes(FIX if entry == "fix" else OUCH)]
     found = await asyncio.gather(*(at(each.http) for each in gateways))
-    return {name for names in found for name in names}
+    return [each for of_gateway in found for each in of_gateway]
 
 
 async def _login(

@@ -45,7 +45,7 @@ class Outcome(NamedTuple):
 async def examine(market: Market, survey: Survey, plan: Plan) -> tuple[list[str], list[Login]]:
     """The symbols to add and the sessions to use. It changes nothing, and raises as `run` does."""
     missing = await market.check(survey.profiles, plan.adds_instruments)
-    return missing, await choose(market, plan.wishes, survey.profiles.keys())
+    return missing, await choose(market, plan.wishes, survey.profiles.keys(), avoids_used=True)
 
 
 async def run(

@@ -437,8 +437,34 @@ async def test_a_person_is_asked_before_a_play_takes_a_members_account(tmp_path,
         assert "ACC3" not in refused.stderr
         assert await logged_steps(local) == steps
 
+        monkeypatch.setattr(payments, "is_terminal", lambda: False)
+        assert "add --yes" in await local.refusal("play", str(path))
+        assert await logged_steps(local) == steps
+
         await play(local, path, "--maker", "CLIENT3", "--taker", "CLIENT4")
         await play(local, path, "--yes")
+
+
+async def test_a_play_leaves_the_sequence_numbers_of_a_client_alone(tmp_path):
+    _, path = lobster_file(tmp_path, 30, halts=False)
+    async with embedded_exchange(tmp_path / "x") as local:
+
+        async def use(name):
+            client = FixClient(
+                local.config.fix_address(name), name, lambda *_: None, reset_numbers=True
+            )
+            await client.start()
+            client.send("g", [(335, "1"), (263, 0)])
+            await client.stop()
+
+        await use("CLIENT9")
+        for _ in range(2):  # its own sessions stay free for the next play
+            facts = await play(local, path)
+            assert {facts["maker"], facts["taker"]} == {"CLIENT8", "CLIENT7"}
+        for number in range(1, 9):
+            await use(f"CLIENT{number}")
+        assert "would reset its sequence numbers" in await local.refusal("play", str(path))
+        await play(local, path, "--maker", "CLIENT1", "--taker", "CLIENT2")
 
 
 @pytest.mark.embedded
@@ -452,7 +478,8 @@ async def test_an_exchange_with_tls_and_passwords(tmp_path, lab):
     async with embedded_exchange(tmp_path / "x", changes, tls=True, for_members=True) as local:
         errors = await local.refusal("play", path, "--entry", "ouch")
         assert "give --certificate" in errors
-        for words in ((), ("--entry", "ouch", "--certificate", lab.folder / "client-1.pem")):
+        ouch = "--entry", "ouch", "--certificate", lab.folder / "client-1.pem"
+        for words in (("--yes",), ("--yes", *ouch)):
             await assert_played_exactly(local, flow, await play(local, path, *words))
             wrong = ("--passwords", tmp_path / "wrong.csv")
             errors = await local.refusal("play", path, *words, *wrong)
