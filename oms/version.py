@@ -113,6 +113,8 @@ class Rules:
         of each account. A balance beyond it may shrink."""
         self.notes_funded_accounts = since_7
         """The state records that a payment has reached an account with play money."""
+        self.keeps_older_funding = since_8
+        """It also records a payment from before rules 7, when it forgets that booking."""
         self.keeps_kyc_findings = since_6
         """An adverse result of the KYC provider takes effect whatever its time, and is recorded.
         The provider's other results continue during a review."""
@@ -153,6 +155,10 @@ class Rules:
         """An order that only closes a position passes the limits of the day."""
         self.sales_use_up_locates = since_5
         """A locate covers the short sales of its day, whatever the position."""
+        self.firm_limits_block = since_8
+        """A risk user's limit on the loss or the net value blocks, unless an action is chosen."""
+        self.warns_each_session = since_8
+        """A warning about a limit goes to each session of its account or firm, not to the first."""
         self.limits_the_day_loss = since_5
         """A SetLimits may have a limit on the loss of the day."""
 

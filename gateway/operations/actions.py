@@ -34,6 +34,7 @@ from replicated_exchange.oms.accounts.limits import (
     Setter,
     Status,
     Unit,
+    with_breach_action,
 )
 from replicated_exchange.oms.commands import (
     HOME,
@@ -211,7 +212,7 @@ class Targets(Protocol):
 
     def on_command(self) -> None: ...
     async def symbols(self) -> list[str] | None: ...
-    async def has_limits(self, scope: int, name: str) -> bool: ...
+    async def limits_of(self, scope: int, name: str) -> dict[str, int] | None: ...
 
 
 class Actions:
@@ -362,13 +363,18 @@ class Actions:
                 Code.INVALID_FIELD,
                 "the request has no limit: give at least one, such as maxOrders: 10000",
             )
-        if not await self._overview.has_limits(int(scope), asked.name):
+        in_force = await self._overview.limits_of(int(scope), asked.name)
+        if in_force is None:
             raise ApiError(
                 Code.NOT_FOUND,
                 f"there is no {asked.scope} {asked.name}, or this exchange does not track balances",
             )
+        new = with_breach_action(new, in_force)
         command = limits_change(Setter.EXCHANGE, scope, asked.name, new)
-        return await self.give(call, command, lambda _: f"the limits of {asked.name} are set")
+        done = f"the limits of {asked.name} are set"
+        if "breach_action" in new:  # the form has no such field
+            done += ", with the breach action block"
+        return await self.give(call, command, lambda _: done)
 
     async def reset_factor(self, call: Call) -> Outcome:
         """POST /v1/factor-resets."""

@@ -217,15 +217,16 @@ class Overview:
         market = await self._market.read()
         return None if market is None else [each["symbol"] for each in market["instruments"]]
 
-    async def has_limits(self, scope: int, name: str) -> bool:
-        """Whether a firm or an account exists and is counted. Raises ApiError without an answer."""
+    async def limits_of(self, scope: int, name: str) -> dict[str, int] | None:
+        """The limits in force; None unless the firm or account exists and is counted. Raises
+        ApiError without an answer."""
         try:
             facts = await catalog.LIMITS.query(
                 self._cluster.query, scope, name, timeout_s=_TIMEOUT_S
             )
         except (TimeoutError, ValueError) as error:
             raise ApiError(Code.EXCHANGE_AWAY) from error
-        return bool(facts["is_known"])
+        return facts.get("limits")
 
     async def names(self) -> dict[str, list[str]]:
         """The possible targets of an action. `partial` has the kinds of which there are more."""

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from enum import Enum, IntEnum, auto
 from typing import Final, NamedTuple
 
@@ -254,6 +254,15 @@ def lowest(limits: Iterable[Limits]) -> Limits:
     rows = (NO_LIMITS, *limits)
     least = Limits._make(min(filter(None, each), default=0) for each in zip(*rows, strict=True))
     return least._replace(breach_action=max(each.breach_action for each in rows))
+
+
+def with_breach_action(new: Mapping[str, int], in_force: Mapping[str, int]) -> dict[str, int]:
+    """The limits that a person has named, with BLOCK if one of them would otherwise only warn
+    because nobody has chosen an action. Stored limits without an action keep their meaning."""
+    needs_action = new.get("max_day_loss") or new.get("max_net_value")
+    if not needs_action or "breach_action" in new or in_force.get("breach_action"):
+        return dict(new)
+    return {**new, "breach_action": int(BreachAction.BLOCK)}
 
 
 def loosened(old: Limits, new: Limits) -> list[str]:

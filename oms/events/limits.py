@@ -35,7 +35,7 @@ class StatusSet(NamedTuple):
 
 class LimitNeared(NamedTuple):
     """A firm or an account has used `percent` of a limit. `used` and `limit` are values or order
-    counts. Sent to its first session."""
+    counts. Each of its sessions gets one; before rules 8, only the first."""
 
     kind: int
     owner: str

@@ -19,6 +19,7 @@ from replicated_exchange.oms.accounts.limits import (
     limit_problems,
     limit_text,
     loosened,
+    with_breach_action,
 )
 from replicated_exchange.oms.accounts.statuses import Party
 from replicated_exchange.oms.commands import (
@@ -125,6 +126,8 @@ def _wanted_limits(
     named = {limit: value for limit, value in pairs if value is not None}
     if not named or len(values) > len(Limits._fields):
         raise _DeniedError(FirmRefusal.INVALID_VALUE, "the request names no known limit")
+    if state.rules.firm_limits_block:
+        named = with_breach_action(named, state.ledger.sums_of(scope)[name].limits._asdict())
     by_setter = state.ledger.limits.get((scope, name), {})
     limits = by_setter.get(_FIRM, NO_LIMITS)._replace(**named)
     if problems := limit_problems(scope, limits):

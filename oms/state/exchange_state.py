@@ -582,8 +582,8 @@ class ExchangeState:
             mandate.guard = SessionGuard(self.ledger, self.ledger.accounts[name])
 
     def warned_session(self, sums: DaySums) -> str:
-        """The owner of a warning about a limit. An account without a session of its own is warned
-        in the first one that trades for it."""
+        """The owner of a warning about a limit before rules 8. An account without a session of its
+        own is warned in the first one that trades for it."""
         if sums.session or not isinstance(sums, AccountState):
             return sums.session
         further = self.mandated.get(sums.name, ())

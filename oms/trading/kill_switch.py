@@ -139,10 +139,13 @@ def withdraw_orders(
     return counts
 
 
-def limit_neared(state: ExchangeState, sums: DaySums, meter: Meter, used: int, level: int) -> Event:
+def warn_of_limit(
+    state: ExchangeState, sums: DaySums, meter: Meter, used: int, level: int
+) -> list[Event]:
+    """A LimitNeared for each warned session. A drop copy may read any one of them."""
     neared = LimitNeared(
         EventKind.LIMIT_NEARED,
-        state.warned_session(sums),
+        "",
         sums.scope,
         sums.name,
         meter.control,
@@ -150,7 +153,18 @@ def limit_neared(state: ExchangeState, sums: DaySums, meter: Meter, used: int, l
         limit=meter.most,
         percent=level,
     )
-    return wire.whole(neared)
+    return [wire.whole(neared._replace(owner=each)) for each in _warned(state, sums) or [""]]
+
+
+def _warned(state: ExchangeState, sums: DaySums) -> list[str]:
+    if not state.rules.warns_each_session:
+        return [state.warned_session(sums)]
+    is_firm = sums.scope == Scope.FIRM
+    return [
+        each.name
+        for each in sessions_of(state, Party(sums.scope, sums.name, ""))
+        if not (each.is_removed or (is_firm and state.is_of_a_customer(each)))
+    ]
 
 
 def watch_limits(state: ExchangeState) -> list[Event]:
@@ -179,7 +193,7 @@ def watch_limits(state: ExchangeState) -> list[Event]:
                 has_risen = used > meter.used
                 level = meter.read(used)
                 if level:
-                    events.append(limit_neared(state, sums, meter, clamped(used), level))
+                    events += warn_of_limit(state, sums, meter, clamped(used), level)
                 is_breach = meter.control in CHECKED_AFTERWARDS and used >= meter.most
                 if is_breach and (level or has_risen):
                     events += act_on_breach(state, sums)

@@ -16,7 +16,7 @@ from replicated_exchange.oms.events import Event
 from replicated_exchange.oms.state.exchange_state import ExchangeState
 from replicated_exchange.oms.state.partition_summaries import Day, Readings, Totals
 from replicated_exchange.oms.state.partitions import Topic
-from replicated_exchange.oms.trading.kill_switch import act_on_breach, limit_neared
+from replicated_exchange.oms.trading.kill_switch import act_on_breach, warn_of_limit
 
 _NOTHING: Final = Totals()
 _UNREAD: Final = Readings()
@@ -132,7 +132,7 @@ def read_sums(
         level = meter.read(used)
         meters[place] = most, used, meter.level
         if state.partitions.is_home and level > Meter(control, most).read(largest):
-            events.append(limit_neared(state, sums, meter, used, level))
+            events += warn_of_limit(state, sums, meter, used, level)
         is_breach |= used >= most and (level > 0 or used > last_used)
     state.summaries.readings[name] = Readings(day, (meters[0], meters[1]))
     return events + (act_on_breach(state, sums) if is_breach and acts else [])

@@ -86,3 +86,20 @@ async def test_the_copy_of_all_web_sessions_has_the_customers_who_sign_up(tmp_pa
         await wait_for(lambda: reader.told("web-ACC1"), "the last copy", 20.0)
         assert [copy.get(11) for copy in reader.copies if copy.get(11)] == ["kim", "ann"]
         await reader.client.stop()
+
+
+@pytest.mark.embedded
+async def test_the_copy_of_a_later_session_has_the_warnings_of_its_firm(tmp_path: Path) -> None:
+    more = READER.replace('"CLIENT1", "CLIENT2"', '"CLIENT3"')
+    async with embedded_exchange(tmp_path, more=more) as exchange:
+        reader = Reader(exchange)
+        client = FixClient(exchange.config.fix_address("CLIENT3"), "CLIENT3", lambda *_: None)
+        await reader.client.start()
+        await client.start()
+        firm = (await exchange.verb("accounts", "show", "ACC3"))["firm"]
+        await exchange.verb("risk", "set", firm, "--firm", "--max-orders", "2")
+        client.send("D", order("a", 1))
+        await wait_for(lambda: len(reader.copies) == 2, "the report and the warning", 20.0)
+        assert f"50 % of the orders limit of firm {firm}" in reader.copies[1].get(148)
+        await client.stop()
+        await reader.client.stop()

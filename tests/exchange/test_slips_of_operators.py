@@ -213,12 +213,14 @@ async def test_a_person_is_asked_before_a_halt_ends_without_a_call(tmp_path, mon
 
 
 @pytest.mark.embedded
-async def test_a_limit_that_only_warns_says_so(tmp_path):
+async def test_a_limit_only_warns_if_somebody_has_chosen_that(tmp_path):
     async with embedded_exchange(tmp_path / "x") as exchange:
         for words, only_warns in (
             ("ACC1 --max-long 5", False),
-            ("ACC1 --max-day-loss 500", True),
-            ("ACC2 --max-net-value 500", True),
+            ("ACC1 --max-day-loss 500", False),
+            ("ACC3 --max-net-value 500", False),
+            ("ACC2 --max-net-value 500 --breach-action warn", True),
+            ("ACC2 --max-day-loss 600", True),
             ("ACC2 --breach-action block", False),
             ("ACC2 --max-day-loss 500", False),
         ):

@@ -417,8 +417,9 @@ class NaiveAccounts:
         events = []
         if is_new:
             self.told_limits |= {(*key, percent) for percent in reached}
-            first = [owner for owner, each in self.sessions.items() if each["account"] in accounts]
-            events.append((85, first[0], scope, name, CONTROLS[what], used, most, reached[-1]))
+            for owner, each in self.sessions.items():
+                if each["account"] in accounts:
+                    events.append((85, owner, scope, name, CONTROLS[what], used, most, reached[-1]))
         if what != "net":
             return events
         has_risen = used > self.nets.get((scope, name), 0)

@@ -324,7 +324,7 @@ def test_a_new_day_tells_at_once_how_much_open_orders_use():
     exchange.order("A1", BUY, 96, tif=1)
     exchange.close()
     told = [event[-1] for event in exchange.open() if event[0] == EventKind.LIMIT_NEARED]
-    assert told == [90]
+    assert told == [90, 90], "one for each session"
 
 
 def test_an_order_that_is_replaced_while_a_halt_cancels_it_leaves_the_market_data(monkeypatch):

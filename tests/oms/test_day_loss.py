@@ -15,7 +15,9 @@ from replicated_exchange.oms.state import work
 
 
 def warnings(events):
-    return [(e.name, e.control, e.used, e.percent) for e in of_kind(events, "LIMIT_NEARED")]
+    """Those that session A1 gets; it belongs to account A and to firm F."""
+    found = of_kind(events, "LIMIT_NEARED")
+    return [(e.name, e.control, e.used, e.percent) for e in found if e.owner == "A1"]
 
 
 def statuses(events):

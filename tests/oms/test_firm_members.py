@@ -73,6 +73,15 @@ def test_no_order_of_a_removed_session_trades_while_it_waits_for_its_cancel(monk
     assert (kinds.count(EventKind.ORDER_CANCELED), EventKind.ORDER_EXECUTED in kinds) == (4, False)
 
 
+@pytest.mark.parametrize(
+    ("party", "owners"), [("account A", ["A1", "A2"]), ("firm F", ["A1", "A2", "B1"])]
+)
+def test_each_session_of_the_party_is_warned_and_no_other(party, owners):
+    firms = Firms()
+    firms.say(f"limits of {party}: max_orders 2")
+    assert [each.owner for each in of_kind(firms.order("A2", BUY, 1), "LIMIT_NEARED")] == owners
+
+
 def test_warnings_go_to_a_session_that_is_left():
     firms = Firms()
     firms.say("limits of account A: max_orders 2")
@@ -108,7 +117,7 @@ def test_the_sums_of_the_day_and_open_orders_count_for_the_new_firm():
     events = move(firms, "A", "G")
     assert events[0][2:6] == ("A", "F", "G", 1)
     assert [(e.owner, e.name, e.percent) for e in of_kind(events, "LIMIT_NEARED")] == [
-        ("A1", "G", 50)
+        (owner, "G", 50) for owner in ("A1", "A2", "X1", "Y1")
     ]
     assert (used(firms, "G"), set(used(firms, "F").values())) == (before, {0})
     assert of_kind(firms.order("X1", BUY, 12), "ORDER_REJECTED")

@@ -314,9 +314,16 @@ def test_the_answer_to_new_limits_has_their_breach_action(scope, name, limits, s
     assert (again.text.endswith("are set"), again.breach_status, again.orders) == (True, 0, 0)
 
 
+@pytest.mark.parametrize("limit", ["max_day_loss", "max_net_value"])
+def test_a_limit_blocks_if_nobody_has_chosen_an_action(limit):
+    assert losing_desk().limit(FIRM, "F", **{limit: 100_0000}).breach_status == Status.REDUCING
+
+
 def test_the_answer_tells_a_breach_action_from_the_firms_own_status():
     desk = losing_desk()
-    assert desk.limit(FIRM, "F", max_day_loss=100_0000).breach_status == 0, "it only warns"
+    warns = {"max_day_loss": 100_0000, "breach_action": BreachAction.WARN}
+    assert desk.limit(FIRM, "F", **warns).breach_status == 0
+    assert desk.limit(FIRM, "F", max_day_loss=90_0000).breach_status == 0, "the choice stays"
     desk.kill(FIRM, "F", Status.SUSPENDED)
     assert desk.limit(FIRM, "F", breach_action=BreachAction.BLOCK).breach_status == Status.REDUCING
 

@@ -286,7 +286,8 @@ def test_a_firms_limit_on_the_loss_acts_when_all_its_accounts_count(is_lifted, m
         holders.piece()
     assert not holders.of_kind("LIMIT_NEARED")
     holders.finish()
-    warnings = [(each.used, each.percent) for each in holders.of_kind("LIMIT_NEARED")]
+    first = holders.accounts[NAMES[1]].firm.session
+    warnings = [(e.used, e.percent) for e in holders.of_kind("LIMIT_NEARED") if e.owner == first]
     assert warnings == ([] if is_lifted else [(-result, 100)])
     assert holders.accounts[NAMES[1]].has_loss_limit is not is_lifted
 

@@ -64,7 +64,9 @@ def posts(monkeypatch):
 
 
 def warnings(exchange):
-    return [[e.percent for e in log if isinstance(e, LimitNeared)] for log in exchange.logs]
+    """For each partition, those of the first session that is warned there."""
+    logs = [[e for e in log if isinstance(e, LimitNeared)] for log in exchange.logs]
+    return [[e.percent for e in log if e.owner == log[0].owner] for log in logs]
 
 
 # --- gross value and orders ---

@@ -49,6 +49,7 @@ from replicated_exchange.oms.accounts.limits import (
     Status,
     Unit,
     limit_text,
+    with_breach_action,
 )
 from replicated_exchange.oms.accounts.quote_guard import QuoteRules
 from replicated_exchange.oms.commands import CommandKind, ProtectQuotes, SetStatus
@@ -154,7 +155,8 @@ def _limit_options(function: Function) -> Function:
 @click.option(
     "--breach-action",
     type=click.Choice([each.name.lower() for each in BreachAction]),
-    help="The action when the net value or the daily loss reaches its limit.",
+    help="The action when the net value or the daily loss reaches its limit.  [default: the "
+    "present one, or else block]",
 )
 @_limit_options
 def set_limits(config: Config, name: str, scope: Scope, setter: str, **said: Any) -> None:
@@ -167,6 +169,7 @@ def set_limits(config: Config, name: str, scope: Scope, setter: str, **said: Any
     new = {limit: _units(limit, value) for limit, value in said.items() if value is not None}
     if not new:
         raise click.UsageError("name a limit, such as --max-gross-value 1000000")
+    new = with_breach_action(new, ask(config, catalog.LIMITS, int(scope), name).get("limits", {}))
     events = act_or_fail(config, limits_change(_SETTERS[setter], scope, name, new))
     holding = next(wire.read(LimitsSet, each) for each in events if each[0] == EventKind.LIMITS_SET)
     shown = {each: value for each, value in Limits(*holding.limits)._asdict().items() if value}

@@ -44,8 +44,8 @@ class PartitionedOverview:
         lists = await asyncio.gather(*(each.symbols() for each in self._overviews))
         return None if None in lists else [symbol for each in lists for symbol in each or ()]
 
-    async def has_limits(self, scope: int, name: str) -> bool:
-        return await self._overviews[0].has_limits(scope, name)
+    async def limits_of(self, scope: int, name: str) -> dict[str, int] | None:
+        return await self._overviews[0].limits_of(scope, name)
 
     async def names(self) -> dict[str, list[str]]:
         parts = await asyncio.gather(*(each.names() for each in self._overviews))

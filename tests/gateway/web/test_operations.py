@@ -14,6 +14,7 @@ from replicated_exchange.gateway.http.errors import Code
 from replicated_exchange.gateway.operations.overview import reason_in
 from replicated_exchange.harness.local import wait_for
 from replicated_exchange.marketdata.live_books import LiveBooks
+from replicated_exchange.oms.accounts.limits import BreachAction
 from replicated_exchange.oms.commands import BustTrade, CommandKind, EndDay
 
 HALT = {"action": "halt", "symbol": "AAPL", "reason": "news"}
@@ -135,6 +136,16 @@ async def test_limits_change_one_by_one(lab: OperationsLab) -> None:
         assert done.status == (200 if any(limits.values()) else 422), done.body
     found = await lab.web.verb("risk", "show", "ACC2")
     assert found["set_by"]["exchange"] == {"max_gross_value": 50_005_000, "max_orders": 7}
+
+
+async def test_a_loss_limit_blocks_unless_an_action_is_chosen(lab: OperationsLab) -> None:
+    await lab.web.verb("risk", "set", "ACC8", "--breach-action", "warn")
+    for name, action in ("ACC7", BreachAction.BLOCK), ("ACC8", BreachAction.WARN):
+        done = await lab.ask(
+            "olga", "POST", "/v1/limits", LIMITS | {"name": name, "maxDayLoss": "500"}
+        )
+        assert ("breach action block" in str(done.body)) is (action == BreachAction.BLOCK)
+        assert (await lab.web.verb("risk", "show", name))["limits"]["breach_action"] == action
 
 
 async def test_a_viewer_looks_and_does_nothing(lab: OperationsLab) -> None:

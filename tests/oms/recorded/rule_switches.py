@@ -14,7 +14,10 @@ from replicated_exchange.oms.version import RULES
 
 HINTS = FOLDER / "noticed-by.json"
 """For each flip, the log to try first. It only saves time."""
-UNREACHABLE = {"assigns_exercises-on": "only ExerciseRights reads it, which rules 4 do not have"}
+UNREACHABLE = {
+    "assigns_exercises-on": "only ExerciseRights reads it, which rules 4 do not have",
+    "keeps_older_funding-on": "it concerns bookings of rules 6, and a log has one version",
+}
 """Flips that cannot change any log of that version, with the reason."""
 
 
