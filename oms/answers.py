@@ -178,6 +178,7 @@ class Positions(Paged):
 class Payment(TypedDict):
     warnings: Sequence[str]
     by_limit: str
+    may_be_repeat: NotRequired[bool]
 
 
 class Instrument(TypedDict):

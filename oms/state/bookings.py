@@ -60,13 +60,15 @@ class Bookings:
                 self.reversible[booking.number] = booking._replace(holding=(shares, cost))
         self.blocks = BigDict(blocks.items())
 
-    def remember(self, booking: Reversible) -> None:
-        """Keep a booking, and forget the oldest one beyond the bound."""
+    def remember(self, booking: Reversible) -> list[Reversible]:
+        """Keep a booking. Forget the oldest one beyond the bound, and return its halves."""
         reversible = self.reversible
         reversible[booking.number] = booking
-        if len(reversible) > REVERSIBLE_KEPT:
-            oldest = reversible.pop(next(iter(reversible)))
-            reversible.pop(oldest.other_half, None)
+        if len(reversible) <= REVERSIBLE_KEPT:
+            return []
+        oldest = reversible.pop(next(iter(reversible)))
+        other = reversible.pop(oldest.other_half, None)
+        return [oldest] if other is None else [oldest, other]
 
     def rows(self) -> Iterator[tuple[Any, ...]]:
         head = self.last_number, self.is_opened, self.closing_date

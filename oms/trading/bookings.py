@@ -18,6 +18,7 @@ from replicated_exchange.oms.state.bookings import OF_A_WRITE_OFF, Reversible
 from replicated_exchange.oms.state.exchange_state import ExchangeState
 from replicated_exchange.oms.state.signups import BLOCK_NOTE
 from replicated_exchange.oms.state.users import web_session
+from replicated_exchange.oms.trading.paper_money import keep_funding
 from replicated_exchange.oms.trading.partition_turnover import ask_for_turnover
 from replicated_exchange.oms.trading.payments import count_booking
 from replicated_exchange.oms.trading.settlement_receivables import note_booking
@@ -230,5 +231,5 @@ def book_reversibly(
         )
     if events and is_kept:
         correction = OF_A_WRITE_OFF if reason == BookingReason.WRITE_OFF else correction
-        state.bookings.remember(record._replace(correction=correction))
+        keep_funding(state, state.bookings.remember(record._replace(correction=correction)))
     return events

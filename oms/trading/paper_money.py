@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
+from replicated_exchange.oms.state.bookings import Reversible
 from replicated_exchange.oms.state.exchange_state import ExchangeState
 from replicated_exchange.oms.state.signups import BLOCK_NOTE
 
@@ -23,10 +24,30 @@ def paper_among(state: ExchangeState, names: Iterable[str]) -> list[str]:
     return [name for name in found if name not in funded]
 
 
+def keep_funding(state: ExchangeState, forgotten: Iterable[Reversible]) -> None:
+    """A forgotten booking of rules 6 was the only sign that its account has real money."""
+    for each in forgotten if state.rules.keeps_older_funding else ():
+        is_blocked = state.bookings.blocks.get(each.account) == BLOCK_NOTE
+        is_noted = state.paper_accounts.of(each.account).funding
+        if is_blocked and not (is_noted or each.reversed_by):
+            state.paper_accounts.note_funds(each.account, each.number, 0)
+
+
 def warnings_of_funding(state: ExchangeState, names: Iterable[str]) -> list[str]:
     """About the accounts that a payment would reach."""
     return [
         f"{name} is a paper account, and a payment counts as real money: the account cannot be "
         "reset or closed afterwards, unless the booking is reversed"
         for name in (paper_among(state, names) if state.rules.notes_funded_accounts else ())
+    ]
+
+
+def warnings_of_payout(state: ExchangeState, name: str) -> list[str]:
+    """All accounts trade in the same books, so any of them may have won play money."""
+    rules = state.signups.rules
+    if not (state.signups.accounts and rules.cash) or rules.allows_payouts:
+        return []
+    return [
+        f"this exchange gives customers play money, which {name} may have won from them: check "
+        f"its trades with `exchange accounts statement {name}` before you pay real money"
     ]

@@ -21,7 +21,7 @@ from replicated_exchange.oms.commands import (
 from replicated_exchange.oms.named_tuples import values_before
 from replicated_exchange.oms.price import format_exactly
 from replicated_exchange.oms.state.exchange_state import ExchangeState
-from replicated_exchange.oms.trading.paper_money import warnings_of_funding
+from replicated_exchange.oms.trading.paper_money import warnings_of_funding, warnings_of_payout
 
 if TYPE_CHECKING:
     from replicated_exchange.oms import answers
@@ -319,6 +319,8 @@ def warnings_about(state: ExchangeState, payment: Payment, command: Command) -> 
     warnings += _similar_references(state, command) + _equal_corrections(state, [payment])
     if payment.amount > 0:
         warnings += warnings_of_funding(state, [payment.target or payment.account])
+    elif payment.amount < 0:
+        warnings += warnings_of_payout(state, payment.account)
     value = _value_of(state, payment)
     if value > max(PLAUSIBLE_VALUE, PLAUSIBLE_FACTOR * abs(account.equity)):
         warnings.append(
@@ -370,8 +372,8 @@ def _equal_payments(state: ExchangeState, payment: Payment, command: Command) ->
 
 def payment_facts(state: ExchangeState, *fields: Any) -> answers.Payment:
     """The answer to a query with the fields of an AdjustCash or a TransferAssets up to its
-    reference: its `warnings`, and its refusal `by_limit`. For an AdjustPositions, the fields are
-    the account, the symbol and the quantity of each row in turn."""
+    reference: its `warnings`, its refusal `by_limit`, and whether it `may_be_repeat`. For an
+    AdjustPositions, the fields are the account, the symbol and the quantity of each row in turn."""
     if len(fields) > 1 and fields[0] == CommandKind.ADJUST_POSITIONS:
         return _delivery_facts(state, fields[1:-1], fields[-1])
     types = tuple(map(type, fields))
@@ -383,6 +385,7 @@ def payment_facts(state: ExchangeState, *fields: Any) -> answers.Payment:
     return {
         "warnings": warnings_about(state, payment, fields),
         "by_limit": refusal_by_limit(state, fields) if is_new else "",
+        "may_be_repeat": not reference_in(fields) and bool(_equal_payments(state, payment, fields)),
     }
 
 

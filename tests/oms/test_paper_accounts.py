@@ -147,6 +147,31 @@ def test_a_deposit_under_rules_6_counts_too():
     assert list(site.state.paper_accounts.rows()) == []
 
 
+@pytest.mark.parametrize("is_reversed", [False, True])
+@pytest.mark.parametrize("payment", [DEPOSIT, (Kind.ADJUST_POSITIONS, ((ANN, "AAPL", 5, 0),))])
+def test_it_still_counts_when_later_bookings_have_displaced_it(payment, is_reversed, monkeypatch):
+    monkeypatch.setattr(bookings, "REVERSIBLE_KEPT", 2)
+    site = Site(rules=6)
+    site.do(*payment)
+    if is_reversed:
+        site.do(Kind.REVERSE_BOOKING, max(site.state.bookings.reversible), True)
+    site.rules = 8
+    other = site.state.sessions["S"].account.account
+    for _ in range(3):
+        site.do(Kind.ADJUST_CASH, other, 1_0000)
+    assert {each.account for each in site.state.bookings.reversible.values()} == {other}
+    assert site.facts()["is_paper"] is is_reversed
+
+
+@pytest.mark.parametrize(("rules", "warns"), [({}, True), ({"cash": 0}, False)])
+def test_a_withdrawal_warns_where_it_may_be_play_money(rules, warns):
+    site = Site(**rules)
+    other = site.state.sessions["S"].account.account
+    for amount in (-1_0000, 1_0000):
+        found = payment_facts(site.state, int(Kind.ADJUST_CASH), other, amount, "")["warnings"]
+        assert any("may have won" in each for each in found) is (warns and amount < 0)
+
+
 def test_no_reset_pays_a_deficit():
     site = Site(account_type=int(AccountType.MARGIN))
     site.buy(190)
