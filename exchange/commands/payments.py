@@ -138,6 +138,10 @@ def pay(config: Config, payment: Payment, *, reference: str, force: bool, yes: b
     if force or not facts["by_limit"]:  # otherwise the nodes refuse it
         question, otherwise = "Book it anyway?", "nothing was booked"
         ask_about(facts["warnings"], question, otherwise, yes=yes or force)
+        if facts.get("may_be_repeat") and not (yes or force or is_terminal()):
+            raise Failed(
+                f"{otherwise}. If this is another payment, give it a --reference, or add --yes"
+            )
     is_forced = force and bool(facts["by_limit"])
     if reference or is_forced:
         guarded = payment._replace(reference=reference, force=is_forced)

@@ -71,7 +71,7 @@ def _make_good(market: Market) -> None:
     for symbol, held in stranger.positions().items():
         (stranger.sell if held.quantity > 0 else stranger.buy)(symbol, abs(held.quantity), "market")
     if (cash := stranger.cash()) < 0:
-        world.exchange.run("accounts deposit", STRANGER, -cents(cash))
+        world.exchange.run("accounts deposit --yes", STRANGER, -cents(cash))
 
 
 def check_settlement(market: Market, account: str, since: date) -> None:

@@ -93,7 +93,7 @@ class Opened(OpenedRelease):
             return str(await self.exchange.verb("compliance", "alerts", "list")).count("ACC5")
 
         assert not await alerts()
-        await self.exchange.verb("accounts", "deposit", "ACC5", "9500")
+        await self.exchange.verb("accounts", "deposit", "ACC5", "9500", "--yes")
         await wait_for(alerts, "the third deposit raises an alert", 30, 0.5)
 
     async def finish_the_upgrade(self) -> None:

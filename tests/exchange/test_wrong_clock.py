@@ -127,7 +127,7 @@ def step(exchange: EmbeddedExchange, seconds: int) -> None:
 async def seconds_ahead(exchange: EmbeddedExchange) -> set[int]:
     """How far the log and each service are ahead of the test's clock."""
     await exchange.leader()
-    await exchange.verb("accounts", "deposit", "ACC1", "1")
+    await exchange.verb("accounts", "deposit", "ACC1", "1", "--yes")
     state = exchange.service(f"node-{await exchange.leader()}").service.state
     times = [each.host.time_ns() for each in exchange.running.values() if each.runs]
     return {round((each - system.time_ns()) / 1e9) for each in (state.last_time_ns, *times)}
@@ -303,7 +303,7 @@ async def test_a_start_far_in_the_future_deletes_no_history(tmp_path, days, is_k
         step(exchange, days * DAY)
         for _ in ("the first start", "a restart"):
             await exchange.start()
-            await exchange.verb("accounts", "deposit", "ACC1", "1")
+            await exchange.verb("accounts", "deposit", "ACC1", "1", "--yes")
             await asyncio.sleep(45)
             assert (first in (await exchange.verb("store", "status"))["days"]) == is_kept
             await exchange.stop()

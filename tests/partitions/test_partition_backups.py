@@ -169,7 +169,7 @@ async def test_a_partition_with_empty_disks_waits_for_an_operator(tmp_path, lost
 @pytest.mark.parametrize("lost", [0, 1])
 async def test_a_released_partition_with_empty_disks_continues_with_new_numbers(tmp_path, lost):
     only, symbol = ("--partition", lost, "--yes"), ("AAPL", "NVDA")[lost]
-    withdrawal = "accounts", "withdraw", "ACC1", "1"
+    withdrawal = "accounts", "withdraw", "ACC1", "1", "--yes"
     async with embedded_exchange(tmp_path / "x", partitions=2, with_pages=True) as exchange:
         await fund_both(exchange)
         own = exchange.partitions[lost]

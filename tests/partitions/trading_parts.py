@@ -33,7 +33,7 @@ async def trade(exchange, buyer, seller, quantity, symbol, price, name):
 async def play(exchange):
     """ACC1 buys in both partitions, with cash that must move. The day then ends."""
     await exchange.verb("accounts", "type", "ACC1", "cash")
-    await exchange.verb("accounts", "deposit", "ACC1", "2500")
+    await exchange.verb("accounts", "deposit", "ACC1", "2500", "--yes")
     for name, symbol in enumerate(("NVDA", "AAPL", "MSFT", "AAPL", "NVDA")):
         await trade(exchange, 1, 2, 10 + name, symbol, 100 + name, name)
     await trade(exchange, 3, 1, 4, "NVDA", 103, 5)

@@ -18,7 +18,7 @@ async def work_a_case(world: World) -> None:
         return [each["id"] for each in json.loads(found)["alerts"]]
 
     for amount in 9_500, 9_800, 9_900:
-        await world.operate(f"accounts deposit ACC1 {amount}")
+        await world.operate(f"accounts deposit ACC1 {amount} --yes")
     alert, *_ = await wait_for(raised, "the deposits raise an alert", PATIENCE_S, 0.5)
     await world.operate(f"{_ALERTS} take {alert}")
     killed = "posttrade", await world.leader()

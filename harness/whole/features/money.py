@@ -91,11 +91,11 @@ def broker(world: World) -> list[Client]:
 async def move_cash(world: World, chance: Random) -> None:
     """The retail accounts take out all that the exchange allows."""
     for account in ("ACC4", "ACC5"):
-        await world.operate(f"accounts deposit {account} {chance.randint(1, 9)}000")
+        await world.operate(f"accounts deposit {account} {chance.randint(1, 9)}000 --yes")
         if most := (await world.ask_nodes("account", account))["withdrawable"] // 10_000:
             with suppress(Refused):  # an order may need the cash by now
-                await world.operate(f"accounts withdraw {account} {most}")
-        await world.operate(f"accounts deposit {account} 20000")
+                await world.operate(f"accounts withdraw {account} {most} --yes")
+        await world.operate(f"accounts deposit {account} 20000 --yes")
     await _repeat_and_reverse(world)
 
 

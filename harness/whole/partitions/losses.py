@@ -80,7 +80,7 @@ async def _a_command_names_it(world: Partitioned, away: Partition, line: str) ->
 
 async def _nothing_is_paid_out(world: Partitioned, why: str) -> None:
     """Home has the cash, but another part might have debts."""
-    if not (await world.exchange.command("accounts", "withdraw", FUNDED, "1")).returncode:
+    if not (await world.exchange.command("accounts", "withdraw", FUNDED, "1", "--yes")).returncode:
         raise Objection("free money", f"{FUNDED} was paid while {why}")
     world.note("  a withdrawal is refused")
 

@@ -43,7 +43,11 @@ async def test_a_script_can_repeat_a_payment_and_a_person_is_asked(tmp_path, mon
         text = await exchange.output("accounts", "statement", "ACC1", "--csv")
         assert list(csv.DictReader(io.StringIO(text)))[-1]["note"] == "'=0077"
 
-        script = await exchange.command(*wire[:4])
+        refusal = await exchange.refusal(*wire[:4])
+        assert "is an equal payment" in refusal
+        assert "give it a --reference, or add --yes" in refusal
+        assert await cash(exchange) == start + 500_0000
+        script = await exchange.command(*wire[:4], "--yes")
         assert (script.returncode, "is an equal payment" in script.stderr) == (0, True)
         with monkeypatch.context() as patch:
             patch.setattr(payments, "streams", Terminal)
@@ -66,7 +70,7 @@ async def test_a_script_can_repeat_a_payment_and_a_person_is_asked(tmp_path, mon
         assert "other values" in await exchange.refusal(*words)
 
         await exchange.verb("approvals", "require", "2")
-        (change,) = (await exchange.verb(*wire[:4]))["waits_for_approval"]
+        (change,) = (await exchange.verb(*wire[:4], "--yes"))["waits_for_approval"]
         assert "is an equal payment" in await exchange.refusal("approvals", "approve", change)
 
 
@@ -109,3 +113,15 @@ async def test_a_dividend_and_its_dates_are_corrected_by_one_command(tmp_path):
         for form in ((), ("--csv",), ("--json",), ("--html",)):
             assert "[b]007" in await shown("accounts", "statement", "ACC1", "--day", "today", *form)
         assert (await exchange.verb("clearing", "check"))["is_ok"]
+
+
+async def test_a_script_books_no_payment_twice_without_saying_so(tmp_path):
+    async with embedded_exchange(tmp_path / "x") as exchange:
+        start = await cash(exchange)
+        for line in ("withdraw ACC1 {}", "transfer ACC1 ACC2 --cash {}"):
+            first, other = (("accounts", *line.format(each).split()) for each in (70, 71))
+            await exchange.verb(*first)
+            assert "nothing was booked" in await exchange.refusal(*first)
+            await exchange.verb(*other)
+            await exchange.verb(*first, "--reference", line)
+        assert await cash(exchange) == start - 2 * 211_0000

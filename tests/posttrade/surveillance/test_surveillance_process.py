@@ -73,7 +73,7 @@ async def test_alerts_outlive_a_kill_a_rebuild_and_a_restore(tmp_path):
         await submit(lab, (Kind.CANCEL_ORDERS, "CLIENT2", next(NUMBERS), "all", "", 0))
         await lab.start("posttrade")
         for account in "ACC1", "ACC3", "ACC1":
-            await lab.verb("accounts", "deposit", account, "9900")
+            await lab.verb("accounts", "deposit", account, "9900", "--yes")
         layering, structuring = await listed("layering", "structuring")
         assert (layering["accounts"], structuring["accounts"]) == (["ACC2"], ["ACC1", "ACC3"])
 
