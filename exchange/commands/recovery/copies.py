@@ -6,7 +6,6 @@ The exchange.toml in the backup shows what is real. backups/post_trade.py checks
 
 from __future__ import annotations
 
-import tomllib
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
 from pathlib import Path
@@ -20,7 +19,7 @@ from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.file import FILE_NAME, Config, read_table
 from replicated_exchange.exchange.config.kafka import Kafka
 from replicated_exchange.exchange.config.kyc import KycSection
-from replicated_exchange.exchange.config.text_file import read_text_file
+from replicated_exchange.exchange.config.text_file import parse_toml, read_text_file
 from replicated_exchange.exchange.data_files import NO_ROUTER
 from replicated_exchange.exchange.folders.exchange_ids import has_had, has_own_archive
 from replicated_exchange.exchange.folders.personal_data import KEYS
@@ -101,8 +100,8 @@ def _real[Section](backup: Path, name: str, section: type[Section]) -> Section:
 
 
 def _real_file(backup: Path) -> dict[str, Any]:
-    with suppress(ConfigError, tomllib.TOMLDecodeError):
-        return tomllib.loads(read_text_file(backup / FILE_NAME, ""))
+    with suppress(ConfigError, ValueError):
+        return parse_toml(read_text_file(backup / FILE_NAME, ""))
     return {}
 
 
