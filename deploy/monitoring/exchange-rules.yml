@@ -221,6 +221,14 @@ groups:
     annotations:
       summary: '{{ with $labels.partition }}Partition {{ . }}: {{ end }}Payouts, settlement and liquidations wait for `exchange recovery confirm-restore`.'
       runbook_url: docs/operate/runbooks.md#confirm-the-loss
+  - alert: ExchangeCopyDamaged
+    expr: exchange_copy_damaged == 1
+    for: 0s
+    labels:
+      severity: ticket
+    annotations:
+      summary: '{{ with $labels.partition }}Partition {{ . }}: {{ end }}{{ $labels.process }} has damage in its {{ $labels.part }}: see exchange status.'
+      runbook_url: docs/operate/runbooks.md#a-file-is-damaged
   - alert: ExchangeSnapshotDoesNotLoad
     expr: exchange_node_snapshot_unloadable == 1
     for: 0s

@@ -15,7 +15,7 @@ from replicated_exchange.exchange.commands.nodes import (
     end_if_waiting,
     proposals_in,
 )
-from replicated_exchange.exchange.commands.options import Function, confirm, yes_option
+from replicated_exchange.exchange.commands.options import Failed, Function, confirm, yes_option
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.terminal import streams
 from replicated_exchange.exchange.terminal.output import LONGEST_LIST, say, warn

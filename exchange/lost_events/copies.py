@@ -14,9 +14,10 @@ from typing import Final, NamedTuple
 from replicated_exchange.cluster.codec import CodecError, unpack
 from replicated_exchange.cluster.gaps import Gap, base_of
 from replicated_exchange.cluster.recovery.failed_entry import Rehearsal
+from replicated_exchange.cluster.repair.evidence import Evidence
 from replicated_exchange.cluster.replication.new_history import TERM_STEP, is_restored
 from replicated_exchange.cluster.sites import losses
-from replicated_exchange.cluster.snapshots.node_storage import EVENTS
+from replicated_exchange.cluster.snapshots.node_storage import EVENTS, NodeFolders
 from replicated_exchange.cluster.snapshots.rebuild import read_journal
 from replicated_exchange.cluster.storage.day_files import DayFileError
 from replicated_exchange.cluster.storage.disk import RealDisk
@@ -253,6 +254,7 @@ class _Search:
             with suppress(RescueError):  # its turn will report that
                 end = log_end(path)
             self._logs.setdefault((path.parent, end[0] // TERM_STEP), []).append((end, path))
+            self._visit_evidence(Evidence(_DISK, NodeFolders(path, {})))
         elif backups.FILE_NAME in names:
             self.read(path, partial(self._backup, path))
         elif archived.MANIFESTS.rstrip("/") in names:
@@ -262,6 +264,20 @@ class _Search:
         elif depth < _DEEPEST:
             for name in names:
                 self.visit(path / name, depth + 1)
+
+    def _visit_evidence(self, evidence: Evidence) -> None:
+        """A node that has set its journal aside keeps its last events there. Those of a wrong
+        state prove nothing."""
+        events = evidence.folders.events
+
+        def read(copy: Copy) -> None:
+            with suppress(DayFileError):  # the spans show what is missing
+                self._event_files(copy, events, self._loss.gaps[-1].resumed)
+
+        if events.is_dir() and not evidence.states.indexes():
+            copy = self.read(evidence.top, read)
+            if copy is not None and not copy.spans:
+                self.copies.remove(copy)
 
     def _check(self, exchange_id: str, event_seq: int = 0, time_ns: int = 0) -> None:
         is_elsewhere = event_seq and base_of(event_seq) != base_of(self._loss.gaps[0].resumed - 1)
