@@ -19,12 +19,14 @@ from replicated_exchange.exchange.folders.other_folders import data_folders
 
 
 class ComposeStep(StrEnum):
-    """A container can stop no other, so deploy/recover runs a command twice."""
+    """A container can stop no other, so deploy/recover runs a command several times."""
 
     CHECK = "check"
     """While the containers run: check everything, ask, and change nothing."""
     APPLY = "apply"
     """After their stop: check again, and do the work."""
+    STARTED = "started"
+    """After their start: end the credentials that the lost events had replaced."""
 
 
 class Volumes:

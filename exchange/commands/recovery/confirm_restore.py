@@ -216,7 +216,7 @@ def confirm_restore(
 
 
 def end_replaced_credentials(config: Config) -> None:
-    """For a restore that has just started the exchange. Members can log in long before the
+    """Call when a restored or rescued exchange has started. Members can log in long before the
     confirmation, and so could the holder of a replaced password or a revoked key."""
     from replicated_exchange.exchange.lost_events.copies import Places
 

@@ -60,11 +60,16 @@ def rescue(
     from replicated_exchange.exchange.backups.manifest import BackupError
     from replicated_exchange.exchange.backups.volumes import ComposeStep
     from replicated_exchange.exchange.commands.recovery import rescue_steps
+    from replicated_exchange.exchange.commands.recovery.confirm_restore import (
+        end_replaced_credentials,
+    )
 
     check_nodes(config, "--as", node_id)
     step = ComposeStep(compose_step) if compose_step else None
     with reraised(RescueError, Failed), reraised(BackupError, Failed):
-        if folder is None and node_id is None and to is None:
+        if step is ComposeStep.STARTED:
+            end_replaced_credentials(config)
+        elif folder is None and node_id is None and to is None:
             rescue_steps.rescue_all(config, step, start=start, force=force, yes=yes)
         elif folder is None or node_id is None:
             raise click.UsageError(

@@ -32,6 +32,7 @@ from replicated_exchange.exchange.backups.undone import undone_facts, undone_war
 from replicated_exchange.exchange.backups.volumes import ComposeStep, Volumes
 from replicated_exchange.exchange.commands.down import stop_exchange
 from replicated_exchange.exchange.commands.options import ExitWith, Failed, confirm
+from replicated_exchange.exchange.commands.recovery.confirm_restore import end_replaced_credentials
 from replicated_exchange.exchange.commands.recovery.restore_steps import (
     STOP_S,
     next_step,
@@ -102,6 +103,7 @@ def rescue_all(
         except ExitWith as error:
             problem = f"the rescue is complete, so continue with {starting(config)}, but {error}"
             raise ExitWith(error.code, problem) from error
+        end_replaced_credentials(config)
     facts |= {"created": made, "gateways_set_aside": [*plan.ahead], "aside": places}
     last = [] if step else [next_step(config, waiting, has_started=starts)]
     report(facts | {"started": starts}, *last)

@@ -17,7 +17,7 @@ from replicated_exchange.exchange.folders.data_at_rest import check_start
 from replicated_exchange.exchange.terminal import streams
 
 compose_step_option = click.option(
-    "--compose-step", type=click.Choice(["check", "apply"]), hidden=True
+    "--compose-step", type=click.Choice(["check", "apply", "started"]), hidden=True
 )
 """deploy/recover passes it: see backups/volumes.py."""
 
@@ -105,8 +105,15 @@ def restore_backup(
     from replicated_exchange.exchange.backups.containers import as_folder
     from replicated_exchange.exchange.backups.manifest import BackupError
     from replicated_exchange.exchange.backups.volumes import ComposeStep
+    from replicated_exchange.exchange.commands.recovery.confirm_restore import (
+        end_replaced_credentials,
+    )
     from replicated_exchange.exchange.commands.recovery.restore_steps import Request, restore_from
 
+    if compose_step == ComposeStep.STARTED:
+        if not as_copy:
+            end_replaced_credentials(config)
+        return
     moments = {f"--{name.replace('_', '-')}": value for name, value in moment.items()}
     check_one_partition(config, {"--node": node, "--process": process, **moments})
     check_nodes(config.as_written(), "--node", *node)

@@ -118,3 +118,17 @@ async def test_a_second_factor_that_was_removed_or_replaced_opens_nothing(tmp_pa
         kept = [user(name).password == old for name, old in zip("abc", passwords, strict=True)]
         assert (kept, user("a").has_factor) == ([True, False, True], False)
         assert await logs_in(lab, cy)
+
+
+async def test_the_last_step_under_compose_ends_a_replaced_password(tmp_path):
+    async with web_lab(tmp_path) as lab:
+        exchange = lab.exchange
+        users = ann, _ = [await lab.add_user(each) for each in "ab"]
+        await run(exchange, f"backup {tmp_path}/b")
+        await change_password(lab, ann)
+        await restore(exchange, tmp_path / "b")
+        step = "restore", tmp_path / "b", "--compose-step", "started"
+        assert (await exchange.command(*step, "--as-copy")).returncode == 0
+        assert [await logs_in(lab, each) for each in users] == [True, True]
+        assert (await exchange.command(*step)).returncode == 0
+        assert [await logs_in(lab, each) for each in users] == [False, True]
