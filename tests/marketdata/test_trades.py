@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from replicated_exchange.marketdata.trades import BookTrades, Trade, TradeTape, unpacked
+from replicated_exchange.marketdata.trades import BookTrades, Break, Trade, TradeTape, unpacked
 
 
 def test_a_book_keeps_its_last_trades_and_the_tape_gets_all():
@@ -23,6 +23,6 @@ def test_a_book_keeps_its_last_trades_and_the_tape_gets_all():
     assert (unpacked(tape.trades["AAPL"]), len(tape), tape.first_number) == (trades, 7, 1)
 
     part = tape.between(2, 7)
-    assert (unpacked(part.trades["AAPL"]), part.breaks) == (trades[1:], [(6, "AAPL", 5)])
+    assert (unpacked(part.trades["AAPL"]), part.breaks) == (trades[1:], [Break(6, "AAPL", 5)])
     tape.drop_before(7)
     assert (tape.trades, tape.first_number) == ({}, 7)

@@ -127,7 +127,7 @@ async def test_the_last_step_under_compose_ends_a_replaced_password(tmp_path):
         await run(exchange, f"backup {tmp_path}/b")
         await change_password(lab, ann)
         await restore(exchange, tmp_path / "b")
-        step = "restore", tmp_path / "b", "--compose-step", "started"
+        step = "restore", f"{tmp_path}/b", "--compose-step", "started"
         assert (await exchange.command(*step, "--as-copy")).returncode == 0
         assert [await logs_in(lab, each) for each in users] == [True, True]
         assert (await exchange.command(*step)).returncode == 0

@@ -11,8 +11,9 @@ from itertools import count
 from random import Random
 
 from log_leader import Leader, by_operator
-from recorded_logs import GRANT, OPERATE
+from recorded_logs import GRANT, OPERATE, RENUMBER
 
+from replicated_exchange.cluster.codec import pack
 from replicated_exchange.matching.types import OrderType, PegType, Side, TimeInForce
 from replicated_exchange.oms.commands import CHANNEL_BITS
 from replicated_exchange.oms.commands import CommandKind as Kind
@@ -580,3 +581,12 @@ def another_stop_price_after_the_trigger(market: LogWriter) -> None:
     market.do(*(market.order(*each, 1, PRICE + TICK) for each in (("MAKER", SELL), ("OTHER", BUY))))
     order = market.latest["FIX1"]
     market.do(market.replace("FIX1", order, 10, PRICE - TICK, stop_price=PRICE + 5 * TICK))
+
+
+@scenario(since=7)
+def withdrawal_after_a_restore(market: LogWriter) -> None:
+    market.now_ns += SECOND_NS
+    frames = [pack([(RENUMBER, "holds", 1)])]
+    market.leader.node.apply((market.now_ns, frames))
+    market.leader.entries.append((market.now_ns, frames))
+    market.do((Kind.ADJUST_CASH, "TAKER", -1))

@@ -35,7 +35,7 @@ FOLDER = Path(__file__).parent
 FORMAT = 1
 ENTRIES_PER_DIGEST = 100
 DIGEST_BYTES = 8
-GRANT, OPERATE = -2, -3
+GRANT, OPERATE, RENUMBER = -2, -3, -4
 
 Entry = tuple[int, Sequence[bytes]]
 """The time, and the packed commands of each frame."""
