@@ -248,7 +248,7 @@ class NodeCore:
             self.site.close()
         self.repair.stop()
         await self.raft.close()
-        self.repair.keep_wrong_state()
+        self.repair.close()
         if self.election_record is not None:
             self.election_record.close()
 

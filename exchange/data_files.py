@@ -172,6 +172,12 @@ KINDS: Final = (
         *(Backup.LEFT_OUT, Restore.WRITTEN, Rescue.WRITTEN, Reset.SET_ASIDE),
     ),
     Kind(
+        "how far a node's journal is synced",
+        ("node-*/wal/synced",),
+        Format.UNCHECKED,
+        *(Backup.LEFT_OUT, Restore.ABSENT, Rescue.NOT_COPIED, Reset.SET_ASIDE),
+    ),
+    Kind(
         "the latest promotion that a node knows of, and the events that it has lost",
         ("node-*/wal/fence", "node-*/lost-events", "node-*/lost-events.tmp"),
         Format.UNCHECKED,

@@ -26,7 +26,7 @@ from replicated_exchange.cluster.snapshots.store import (
     SnapshotStore,
     snapshot_index,
 )
-from replicated_exchange.cluster.storage import marker
+from replicated_exchange.cluster.storage import marker, synced_end
 from replicated_exchange.cluster.storage.damage import Damage, note_damage, noted_damage
 from replicated_exchange.cluster.storage.day_files import is_damage, is_day_file
 from replicated_exchange.cluster.storage.disk import Disk, write_in_steps
@@ -98,7 +98,7 @@ class Evidence:
         try:
             if Scope.ALL in pending or Scope.JOURNAL in pending:
                 self._move(own.wal, kept.wal, lambda name: name == marker.FILE_NAME)  # R1
-                self._move(own.wal, kept.wal, lambda name: segment_number(name) is not None)
+                self._move(own.wal, kept.wal, _is_of_journal)
             if Scope.ALL in pending:
                 self._move(own.snapshots, kept.snapshots, lambda n: snapshot_index(n) is not None)
                 for name, folder in own.day.items():
@@ -167,6 +167,10 @@ class Evidence:
             if not is_damage(error):
                 raise
             return b""
+
+
+def _is_of_journal(name: str) -> bool:
+    return name == synced_end.FILE_NAME or segment_number(name) is not None
 
 
 def open_repaired(

@@ -16,7 +16,7 @@ from functools import partial
 from typing import Final, Protocol
 
 from replicated_exchange.cluster.applier import Applier
-from replicated_exchange.cluster.clocks.routine import heartbeat_timers
+from replicated_exchange.cluster.clocks.routine import heartbeat_timers, poll_timers
 from replicated_exchange.cluster.codec import MARK_STATE, ClientFrame, pack_commands
 from replicated_exchange.cluster.consensus.member import Consensus
 from replicated_exchange.cluster.leader.leadership import Leadership
@@ -53,6 +53,7 @@ from replicated_exchange.cluster.storage.damage import (
 from replicated_exchange.cluster.storage.day_files import DayFiles, check_file
 from replicated_exchange.cluster.storage.disk import is_full
 from replicated_exchange.cluster.storage.segment import JournalError, SegmentFile, check_segment
+from replicated_exchange.cluster.storage.synced_end import SyncedEnd, end_of, write_synced_end
 
 REPORTS: Final = "reports"
 """The part for wrong events that have left the node. Only an operator ends its note."""
@@ -130,7 +131,8 @@ class NodeRepair:
         self._is_in_doubt = False
         self._marked_s = runtime.time()
         self._timer: Timer | None = None
-        self._is_condemned = self._is_comparing_events = False
+        self._synced_end: SyncedEnd | None = None
+        self._is_condemned = self._is_comparing_events = self._is_recording = False
         or_fail = core.raft.or_fail
         self._comparison = Comparison(
             core.node_id,
@@ -171,6 +173,13 @@ class NodeRepair:
             self._timer.cancel()
         self._timer = None
 
+    def close(self) -> None:
+        """Call after `stop`, once the node has left the cluster and closed its journal."""
+        for segment in self._storage.journal.segments[-1:]:
+            write_synced_end(self._disk, segment.path, end_of(segment))
+        if self._is_condemned:
+            self._keep_wrong_state()
+
     def handle(self, peer_id: int, message: Message) -> None:
         if self._timer is not None:
             part = self._comparison if message["type"] == "state_hash" else self._items
@@ -204,7 +213,7 @@ class NodeRepair:
 
     def _look(self) -> None:
         again = partial(self._core.raft.or_fail, self._look)
-        self._timer = heartbeat_timers(self._runtime).call_later(self._pace.look_s, again)
+        self._timer = poll_timers(self._runtime).call_later(self._pace.look_s, again)
         self._read_notes()
         for part, some in self._day_files.items():
             for each in [each for files in some for each in files.damaged()][:1]:
@@ -218,6 +227,7 @@ class NodeRepair:
             if part not in self._scrub.suspected and self._is_whole(part):
                 self._end_note(part)
         self._mark_if_due()
+        self._record_synced_end()
 
     def _read_notes(self) -> None:
         """A note that this process has not written is of an earlier run or of another program."""
@@ -293,6 +303,17 @@ class NodeRepair:
         self._core.applier.day_files(self._core.raft.applied_index)
 
     # --- journal and snapshots ---
+
+    def _record_synced_end(self) -> None:
+        for segment in self._storage.journal.segments[-1:]:
+            end = end_of(segment)
+            if end != self._synced_end and not self._is_recording:
+                self._synced_end, self._is_recording = end, True
+                write = partial(write_synced_end, self._disk, segment.path, end)
+                self._runtime.background(write, self._recorded)
+
+    def _recorded(self, _: None, error: BaseException | None) -> None:
+        self._is_recording = False
 
     def _has_spare_snapshot(self) -> bool:
         """Whether the node could still start if its newest snapshot were damaged."""
@@ -430,10 +451,7 @@ class NodeRepair:
         fail = partial(self._core.raft.fail, StatesDiffer(damage.sentence()))
         self._runtime.call_later(self._pace.look_s, fail)
 
-    def keep_wrong_state(self) -> None:
-        """Call after the node has left the cluster, because this takes as long as a snapshot."""
-        if not self._is_condemned:
-            return
+    def _keep_wrong_state(self) -> None:
         core, states = self._core, self._evidence.states
         index = core.raft.applied_index
         try:

@@ -49,8 +49,8 @@ FEW_BYTES: Final = 16 << 10
 DEFAULT_SEGMENT_BYTES: Final = 64 << 20
 _REAL_DISK: Final = RealDisk()
 _TORN: Final = (
-    "%s: the last write before the crash was torn; bytes %d to %d are cut off (no fdatasync "
-    "covered them, so they were never acknowledged)"
+    "%s: the last write before the crash was torn; bytes %d to %d are cut off (nothing shows that "
+    "an fdatasync covered them)"
 )
 
 

@@ -22,6 +22,7 @@ from replicated_exchange.cluster.storage.segment import (
     scan_segment,
     segment_number,
 )
+from replicated_exchange.cluster.storage.synced_end import read_synced_end
 
 Entry: TypeAlias = tuple[bytes, int, int]
 """(command, index, term): the shape that pysyncobj wants, as plain tuples."""
@@ -118,6 +119,7 @@ def recover(disk: Disk, directory: Path) -> RecoveredLog:
 
     Raises JournalError if anything is wrong but a torn tail at the very end, OSError if a file
     cannot be read."""
+    synced = read_synced_end(disk, directory)  # first, because a running node advances both
     names = [name for name in disk.list_directory(directory) if segment_number(name) is not None]
     replay = LogReplay(EMPTY)
     segments: list[SegmentFile] = []
@@ -135,6 +137,9 @@ def recover(disk: Disk, directory: Path) -> RecoveredLog:
             scan = scan_segment(data, number)
             if scan.damage is not None and (name != names[-1] or scan.mark_behind is not None):
                 raise SegmentError(scan.end, f"{scan.damage}, and synced data follows it")
+            is_cut = synced is not None and synced.number == number and scan.end < synced.offset
+            if synced is not None and is_cut and synced.birthmark == disk.birthmark(path):
+                raise SegmentError(scan.end, f"the data ends, but was synced up to {synced.offset}")
             if not segments:
                 replay = LogReplay(scan.header.before)
             replay.check_header(scan.header.before)
@@ -152,6 +157,8 @@ def recover(disk: Disk, directory: Path) -> RecoveredLog:
         indexes = (each.log_index for each in scan.records if each.kind == RecordKind.ENTRY)
         reserved = scan.header.reserved_bytes
         segments.append(SegmentFile(number, path, scan.end, reserved, max(indexes, default=0)))
+    if synced is not None and segments and segments[-1].number < synced.number:
+        raise DamagedLog(f"{directory}: segment {synced.number} is missing")
     if replay.missing:
         gone = f"entries {replay.missing[0]} to {replay.missing[-1]} are in none of the files"
         raise _damaged(segments[0].path, 0, gone)

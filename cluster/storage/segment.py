@@ -22,8 +22,8 @@ power loss during a flush may leave any of its sectors, also a later one without
 * a bad record with a valid mark behind it was covered by a completed fdatasync: the disk lost data
   that was promised. That is damage, as is any bad record in a file that is not the last.
 
-One case is ambiguous: a power loss that drops the last mark, combined with damage inside the last
-flush. It needs two faults at once, on data that the other nodes hold.
+Damage that also removes the marks behind it looks like a torn write. synced_end.py finds it,
+unless it is confined to the last second before a crash.
 """
 
 from __future__ import annotations

@@ -23,6 +23,7 @@ from replicated_exchange.cluster.repair.comparison import Digest, Verdict, judge
 from replicated_exchange.cluster.storage.damage import Damage, note_damage, noted_damage
 from replicated_exchange.cluster.storage.disk import RealDisk
 from replicated_exchange.cluster.storage.event_store import stored_records
+from replicated_exchange.cluster.storage.synced_end import read_synced_end
 from replicated_exchange.harness.deadlines import scaled
 
 DISK = RealDisk()
@@ -172,6 +173,65 @@ async def test_a_node_without_its_journal_waits_for_the_node_that_is_down(cluste
         cluster.start(node)
     await repaired(cluster, 1, "journal")
     await is_clean(operator)
+
+
+def zero_the_end(path: Path) -> None:
+    content = path.read_bytes()
+    kept = (len(content.rstrip(b"\0")) - 2_000) // 512 * 512
+    with path.open("r+b") as file:
+        file.seek(kept)
+        file.write(bytes(len(content) - kept))
+
+
+@pytest.mark.parametrize("cluster", [0], indirect=True)
+@pytest.mark.parametrize(
+    ("spoil", "number"),
+    [
+        *(
+            pytest.param(spoil, signal.SIGTERM, marks=pytest.mark.embedded)
+            for spoil in (zero_the_end, Path.unlink, None)
+        ),
+        pytest.param(
+            zero_the_end,
+            signal.SIGKILL,
+            marks=[pytest.mark.processes, pytest.mark.embedded(start=None)],
+        ),
+    ],
+)
+async def test_a_journal_that_has_lost_its_end_is_no_torn_one(cluster, spoil, number):
+    """Only nodes 1 and 2 have the orders, so nodes 1 and 3 alone must not continue without them."""
+    operator, load = Operator(cluster), await trading(cluster)
+    await stop(cluster, 3)
+    folder = cluster.data_dir / "node-1"
+    await until(lambda: len(load.answers) > 500, "orders are answered")
+    if spoil is Path.unlink:  # a further file begins
+        while len([*folder.glob("wal/*.seg")]) < 2:
+            cluster.exchange.service("node-1").service.core.raft.journal.end_segment()
+            await load.new_order_is_answered()
+    await load.finish()
+    if number is signal.SIGKILL:
+        written = len(max(folder.glob("wal/*.seg")).read_bytes().rstrip(b"\0")) - 100
+        await until(
+            lambda: (end := read_synced_end(DISK, folder / "wal")) and end.offset > written,
+            "the node has noted the end of its journal",
+        )
+    for node in 2, 1:
+        cluster.send_signal(node, number)
+        await cluster.ended(node)
+    if spoil:
+        spoil(max(folder.glob("wal/*.seg")))
+    for node in 1, 3:
+        cluster.start(node)
+    if spoil:
+        shown = await operator.sees("exchange status", 4, "The repair waits, because")
+        assert ("was synced up to" if spoil is zero_the_end else "2 is missing") in shown
+    else:
+        assert "damaged" not in await operator.sees("exchange status", 0)
+    cluster.start(2)
+    await cluster.votes(1)
+    last = load.event_seqs[-1]
+    assert (await events_from_the_first(cluster, last))[last][2].startswith("o")
+    await operator.sees_everything_equal()
 
 
 @pytest.mark.embedded
