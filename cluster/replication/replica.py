@@ -71,7 +71,7 @@ _COUNTERS: Final = (
 
 
 _FIELDS_WITHOUT_GAPS: Final = 6
-_SUMMARY_NUMBERS_MAX: Final = 16
+SUMMARY_NUMBERS_MAX: Final = 16
 
 
 @dataclass(slots=True)
@@ -96,11 +96,11 @@ def _summary_of(field: Any) -> Any:
     stay as they are; any other list is replaced by its length."""
     if type(field) is not tuple:
         return field
-    is_short = len(field) <= _SUMMARY_NUMBERS_MAX and all(
+    is_short = len(field) <= SUMMARY_NUMBERS_MAX and all(
         each is None or type(each) is int for each in field
     )
     is_one_row = (
-        len(field) == 1 and type(field[0]) is tuple and len(field[0]) <= _SUMMARY_NUMBERS_MAX
+        len(field) == 1 and type(field[0]) is tuple and len(field[0]) <= SUMMARY_NUMBERS_MAX
     )
     return field if is_short or is_one_row else len(field)
 

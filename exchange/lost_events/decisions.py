@@ -2,14 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping, Sequence
 from typing import NamedTuple
 
-from replicated_exchange.exchange.lost_events.items import Found, IsLost
+from replicated_exchange.exchange.lost_events.items import Found, IsLost, Item
 from replicated_exchange.oms import wire
 from replicated_exchange.oms.commands import (
     Command,
     CommandKind,
+    FullBookAgain,
     RevokeUser,
     RevokeUserKey,
     as_tuples,
@@ -19,11 +20,13 @@ from replicated_exchange.oms.events import (
     ChangeEnding,
     ChangeProposed,
     CommandRefused,
+    EventKind,
     OperatorActed,
 )
 from replicated_exchange.oms.events.table import decode
 from replicated_exchange.oms.events.tasks import TaskProgressed, TaskStage
 from replicated_exchange.oms.handlers.users import no_such_key, no_such_user
+from replicated_exchange.oms.operators.lost_payments import Standing
 
 
 class Decision(NamedTuple):
@@ -81,6 +84,38 @@ def carried_out(events: Iterable[Found], is_lost: IsLost) -> list[Decision]:
                     given[found.event_seq] = Decision(found, proposals[event.number])
     # The record of SetKycStates may lack its accounts, so its events are read instead.
     return [each for each in given.values() if each.command[0] != CommandKind.SET_KYC_STATES]
+
+
+class LeftOut(NamedTuple):
+    """The decision of a confirmation, and the event with which its history has started, or 0."""
+
+    found: Found
+    history: int
+
+
+def left_out_in(events: Sequence[Found], is_lost: IsLost) -> dict[int, LeftOut]:
+    """Each event that a confirmation has left out, with the last such decision."""
+    starts = [each.event_seq for each in events if each.event[0] == EventKind.EXCHANGE_RESTORED]
+    left_out: dict[int, LeftOut] = {}
+    for found, command in carried_out(events, is_lost):
+        if command[0] != CommandKind.BOOK_AGAIN:
+            continue
+        numbers = wire.read(FullBookAgain, command).left_out
+        if isinstance(numbers, tuple):  # of a long list, the record has only the length
+            history = max((each for each in starts if each < found.event_seq), default=0)
+            left_out |= dict.fromkeys(numbers, LeftOut(found, history))
+    return left_out
+
+
+def unless_left_out(item: Item, left_out: Mapping[int, LeftOut]) -> Item:
+    """The decision holds, unless its own history or a later one has booked the item. A released
+    partition uses numbers again, so the decision must also be younger than the event."""
+    if item.event_seq not in left_out or item.standing == Standing.DONE:
+        return item
+    found, history = left_out[item.event_seq]
+    since = history if history > item.event_seq else found.event_seq
+    holds = item.last_booked_seq < since and item.time_ns <= found.time_ns
+    return item.with_standing(Standing.LEFT_OUT) if holds else item
 
 
 def _revokes_unknown(command: Command, refusal: CommandRefused) -> bool:

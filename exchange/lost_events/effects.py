@@ -15,7 +15,13 @@ from typing import Final, NamedTuple
 
 from replicated_exchange.exchange.lost_events.booking_reasons import TREATMENTS, Treatment
 from replicated_exchange.exchange.lost_events.corporate_actions import actions_in
-from replicated_exchange.exchange.lost_events.decisions import Decision, carried_out, record_of
+from replicated_exchange.exchange.lost_events.decisions import (
+    Decision,
+    carried_out,
+    left_out_in,
+    record_of,
+    unless_left_out,
+)
 from replicated_exchange.exchange.lost_events.items import Found, IsLost, Item, Subject, is_of_home
 from replicated_exchange.exchange.lost_events.logins import grants_in
 from replicated_exchange.exchange.lost_events.payments import payments_in
@@ -112,6 +118,8 @@ def items_in(
         # If a rehearsal has booked a real payment again, the item has the event of the real one.
         if item.event_seq in abandoned:
             items.append(item.with_standing(_ABANDONED))
+    left_out = left_out_in(real_events, is_lost)
+    items = [unless_left_out(item, left_out) for item in items]
     subjects = list(Subject)
     return sorted(items, key=lambda item: (subjects.index(item.subject), item.event_seq))
 
@@ -160,7 +168,7 @@ def _accounts_in(events: Iterable[Found], is_lost: IsLost) -> Iterator[Item]:
     left out together."""
     definitions: dict[str, _Definition] = {}
     defined_ns: dict[str, int] = {}
-    openings: dict[str, Found] = {}
+    openings: dict[str, list[Found]] = {}
     for found in events:
         if not is_lost(found.event_seq):
             continue
@@ -174,9 +182,10 @@ def _accounts_in(events: Iterable[Found], is_lost: IsLost) -> Iterator[Item]:
         # Only a new account has both events in one log entry.
         account = opened_account(found)
         if defined_ns.get(account) == found.time_ns:
-            openings.setdefault(account, found)
-    for account, found in openings.items():
-        yield _account_item(found, definitions[account])
+            openings.setdefault(account, []).append(found)
+    for account, opened in openings.items():
+        item = _account_item(opened[0], definitions[account])
+        yield item._replace(last_booked_seq=opened[-1].event_seq)
 
 
 def _account_item(found: Found, definition: _Definition) -> Item:

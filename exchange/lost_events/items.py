@@ -77,6 +77,14 @@ class Item(NamedTuple):
     obstacle: Obstacle | None = None
     further: tuple[Command, ...] = ()
     """The commands that follow `command`."""
+    history: int = 0
+    """Of a payment: the event with which the history of its first booking has started, or 0."""
+    last_booked_seq: int = 0
+    """The event of its last booking, which a later history may have made."""
+    is_recorded: bool = False
+    """Whether `record-payment` has booked it, so that it stands for a payment of a lost period."""
+    stand_in: int = 0
+    """The event of the equal lost payment that is booked in its place, or 0."""
 
     @classmethod
     def of(

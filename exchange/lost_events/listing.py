@@ -22,6 +22,7 @@ from replicated_exchange.exchange.lost_events.copies import (
 )
 from replicated_exchange.exchange.lost_events.effects import items_in
 from replicated_exchange.exchange.lost_events.items import Item
+from replicated_exchange.exchange.lost_events.payments import with_repetitions
 from replicated_exchange.exchange.terminal.output import counted, first_lines, joined, time_text
 from replicated_exchange.oms.price import format_exactly
 from replicated_exchange.oms.state.lost_history import RECORD
@@ -128,7 +129,8 @@ def undone_after(
     loss = Loss(exchange_id, [gap], (kept, kept_ns))
     roots = [each.parent if config.partition else each for each in others]
     copies = copies_of(config, loss, Places(data_folders=roots))
-    return Undone(items_in(merged(copies), loss.has, abandoned(copies)), copies, loss)
+    items = items_in(merged(copies), loss.has, abandoned(copies))
+    return Undone([*with_repetitions(items, present=())], copies, loss)
 
 
 def _item_text(item: Item, zone: tzinfo) -> str:

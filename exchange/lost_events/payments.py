@@ -21,7 +21,7 @@ from replicated_exchange.exchange.lost_events.items import (
 from replicated_exchange.matching.types import BUY
 from replicated_exchange.oms import wire
 from replicated_exchange.oms.accounts.corporate_action_entitlements import ActionKind
-from replicated_exchange.oms.commands import CommandKind, FullTransferAssets
+from replicated_exchange.oms.commands import CommandKind, FullTransferAssets, RecordPayment
 from replicated_exchange.oms.events import (
     AccountBooked,
     BookingReason,
@@ -64,6 +64,7 @@ def payments_in(events: Iterable[Found], is_lost: IsLost) -> list[Item]:
 class _FirstBooking(NamedTuple):
     history: int
     number: int
+    event_seq: int
 
 
 class _Collector:
@@ -81,6 +82,8 @@ class _Collector:
         """For the number of each booking, that of the first booking of the same payment."""
         self._transfers: dict[str, FullTransferAssets] = {}
         """The command of each transfer, by the note of its booking."""
+        self._recorded: set[tuple[str, str]] = set()
+        """The account and the reference of each `record-payment`."""
         self._first_deposits: dict[str, int] = {}
         """The event of the latest one, by account."""
         self._lost_children: set[int] = set()
@@ -103,6 +106,9 @@ class _Collector:
                 transfer = wire.read(FullTransferAssets, event.command)
                 note = transfer_note(f"to {transfer.target}", transfer.reference, transfer.note)
                 self._transfers[note] = transfer
+            case OperatorActed() if event.command[0] == CommandKind.RECORD_PAYMENT:
+                recorded = wire.read(RecordPayment, event.command)
+                self._recorded.add((recorded.account, recorded.reference))
             case OrderRouted() if is_lost:
                 self._lost_children.add(event.child_id)
             case OrderExecutedAway() if is_lost:
@@ -118,7 +124,15 @@ class _Collector:
         subject = Subject.FILL if payment.is_fill else Subject.PAYMENT
         first = found._replace(event_seq=payment.event_seq)
         item = Item.of(first, subject, payment.describe(), payment=payment).with_standing(standing)
+        if found.event_seq == payment.event_seq:
+            is_recorded = (payment.account, payment.reference) in self._recorded
+            item = item._replace(history=self._history, is_recorded=is_recorded)
         self.items.setdefault(payment.event_seq, self._unless_converted(item))
+        self._note_booking(payment.event_seq, found)
+
+    def _note_booking(self, event_seq: int, found: Found) -> None:
+        if item := self.items.get(event_seq):
+            self.items[event_seq] = item._replace(last_booked_seq=found.event_seq)
 
     # --- corporate actions ---
 
@@ -186,12 +200,13 @@ class _Collector:
         payment = self._payment_of(found, booked)
         if payment is None:
             return
-        first = _FirstBooking(self._history, payment.number)
+        first = _FirstBooking(self._history, payment.number, payment.event_seq)
         if identity := _identity_of(payment):
             first = self._first_bookings.setdefault((identity, payment.movement), first)
         if first.history != self._history:
             # Its sender has repeated a payment of an earlier history, which is listed already.
             self._first_numbers[booked.number] = first.number
+            self._note_booking(first.event_seq, found)
             return
         self._first_numbers[booked.number] = payment.number
         if not self._is_lost(payment.event_seq):
@@ -272,12 +287,12 @@ def _added_again_text(deposit: LostPayment) -> str:
 def with_repetitions(
     items: Iterable[Item], present: Iterable[Found], doubted: Container[int] = ()
 ) -> Iterator[Item]:
-    """Hold back each open payment that an operator may have repeated in the present history. One
-    equal booking there stands for at most one lost payment.
+    """Hold back each open payment that an operator may have repeated in a later history, lost or
+    present. One equal booking there stands for at most one lost payment.
 
     Operators may have made up for the `doubted` events in any form, such as one sum for several. So
     each other booking of the same account and asset holds them back."""
-    items = list(items)
+    items = _with_stand_ins(list(items))
     lost = [item.payment for item in items if item.payment]
     repetitions = _Repetitions(lost, _booked_by_hand(present))
     compared = [*map(repetitions.compare, items)]
@@ -295,6 +310,47 @@ def with_repetitions(
             yield item
 
 
+def _with_stand_ins(items: Sequence[Item]) -> list[Item]:
+    """Match the payments that were repeated by hand in a history that is lost too."""
+    later: dict[_Movement, list[Item]] = {}
+    for item in items:
+        new = item.payment
+        is_repetition = new and not (new.is_fill or new.reverses or new.is_first_deposit)
+        if new and is_repetition and item.history and item.standing != Standing.LEFT_OUT:
+            later.setdefault(new.movement, []).append(item)
+
+    def compared(item: Item) -> Item:
+        if item.payment is None or not item.is_open:
+            return item
+        equal = later.get(item.payment.movement, [])
+        for new in equal:
+            if item.last_booked_seq < new.history and _may_repeat(new, item.payment):
+                equal.remove(new)
+                return _held_back(item, f"event {new.event_seq}")._replace(stand_in=new.event_seq)
+        return item
+
+    return [*map(compared, items)]
+
+
+def _may_repeat(new: Item, lost: LostPayment) -> bool:
+    """Whether two equal payments may be the same one. Two different references are two payments,
+    unless the new one was recorded: the statement of a bank may have a reference of its own."""
+    return new.is_recorded or not (lost.reference and _payment_in(new).reference)
+
+
+def _payment_in(item: Item) -> LostPayment:
+    assert item.payment is not None, f"event {item.event_seq} is no payment"
+    return item.payment
+
+
+def _held_back(item: Item, repetition: str) -> Item:
+    warning = (
+        f"{repetition} is equal, and is taken for its repetition: if it is another payment, book "
+        "this one by hand"
+    )
+    return item.with_standing(warning, Obstacle.EQUAL_PAYMENT)
+
+
 def _balances_of(payment: LostPayment | None) -> list[tuple[str, str]]:
     """The pairs of an account and a symbol ("": cash) that it changes."""
     if payment is None:
@@ -303,12 +359,11 @@ def _balances_of(payment: LostPayment | None) -> list[tuple[str, str]]:
     return [(name, asset) for name in (payment.account, payment.target) if name for asset in assets]
 
 
-def _booked_by_hand(present: Iterable[Found]) -> list[LostPayment]:
+def _booked_by_hand(present: Iterable[Found]) -> list[Item]:
     """The payments of the present history, without those that a confirmation has booked."""
     events = (found for found in present if not _is_booked_again(found))
     # The collector takes only lost payments, so all count as lost here.
-    items = payments_in(events, is_lost=lambda _: True)
-    return [item.payment for item in items if item.payment]
+    return [item for item in payments_in(events, is_lost=lambda _: True) if item.payment]
 
 
 def _is_booked_again(found: Found) -> bool:
@@ -320,14 +375,19 @@ def _is_booked_again(found: Found) -> bool:
 class _Repetitions:
     """Compares the `lost` payments with the `new` ones of the present history."""
 
-    def __init__(self, lost: Sequence[LostPayment], new: Iterable[LostPayment]) -> None:
+    def __init__(self, lost: Sequence[LostPayment], new: Iterable[Item]) -> None:
         self._lost_references: Collection[str] = {each.reference for each in lost}
         self._first_deposits: dict[str, LostPayment] = {}
         """Of the lost accounts that an operator has added again."""
         self._unmatched: dict[_Movement, list[LostPayment]] = {}
+        self._items: dict[LostPayment, Item] = {}
+        self._unproven: list[LostPayment] = []
+        """Those that are matched with a lost payment of another reference."""
         self._lost_identities = {(each.reference, each.movement) for each in lost if each.reference}
         lost_accounts = {each.account for each in lost if each.is_first_deposit}
-        for payment in new:
+        for item in new:
+            payment = _payment_in(item)
+            self._items[payment] = item
             if payment.is_first_deposit and payment.account in lost_accounts:
                 self._first_deposits[payment.account] = payment
             elif not (payment.is_fill or payment.reverses):
@@ -348,26 +408,21 @@ class _Repetitions:
         if repetition is None or not item.is_open:
             return item
         equal.remove(repetition)
-        warning = (
-            f"booking {repetition.number} is equal, and is taken for its repetition: if it is "
-            "another payment, book this one by hand"
-        )
-        return item.with_standing(warning, Obstacle.EQUAL_PAYMENT)
+        if lost.reference and repetition.reference:
+            self._unproven.append(repetition)
+        return _held_back(item, f"booking {repetition.number}")
 
     def unexplained(self) -> dict[tuple[str, str], int]:
         """For each balance, the first new booking that `compare` has matched with no lost one."""
         new = (each for equal in self._unmatched.values() for each in equal)
         return {
             balance: payment.number
-            for payment in sorted(new, reverse=True)
+            for payment in sorted([*new, *self._unproven], reverse=True)
             if (payment.reference, payment.movement) not in self._lost_identities
             for balance in _balances_of(payment)
         }
 
     def _may_repeat(self, new: LostPayment, lost: LostPayment) -> bool:
-        """Whether two equal payments may be the same one, although no reference proves it."""
-        if not new.reference:
-            return True
-        # Two different references are two payments. And a booking with the reference of another
-        # lost payment repeats that one.
-        return not lost.reference and new.reference not in self._lost_references
+        """A booking with the reference of another lost payment repeats that one."""
+        is_taken = bool(new.reference) and new.reference in self._lost_references
+        return not is_taken and _may_repeat(self._items[new], lost)

@@ -11,6 +11,7 @@ from replicated_exchange.cluster.errors import ClientRefused, Unreachable
 from replicated_exchange.cluster.gaps import Gap, Gaps
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.reader import Position
+from replicated_exchange.cluster.replication.replica import SUMMARY_NUMBERS_MAX
 from replicated_exchange.exchange.backups.holdings import answering_nodes
 from replicated_exchange.exchange.commands.nodes import act, ask_one, proposals_in
 from replicated_exchange.exchange.commands.records.events import event_reader
@@ -27,7 +28,11 @@ from replicated_exchange.exchange.lost_events.credentials import (
     last_reports,
     replaced_credentials,
 )
-from replicated_exchange.exchange.lost_events.decisions import carried_out
+from replicated_exchange.exchange.lost_events.decisions import (
+    carried_out,
+    left_out_in,
+    unless_left_out,
+)
 from replicated_exchange.exchange.lost_events.effects import (
     KINDS,
     items_in,
@@ -69,8 +74,8 @@ _UNKNOWN: Final = (
 )
 
 
-def _in_parts[T](rows: Sequence[T]) -> Iterator[tuple[T, ...]]:
-    return (tuple(rows[first : first + ROWS_MAX]) for first in range(0, len(rows), ROWS_MAX))
+def _in_parts[T](rows: Sequence[T], size: int = ROWS_MAX) -> Iterator[tuple[T, ...]]:
+    return (tuple(rows[first : first + size]) for first in range(0, len(rows), size))
 
 
 class Rebooking:
@@ -101,6 +106,9 @@ class Rebooking:
             each for each in merged(self._copies) if (each.event_seq, each.time_ns) not in shared
         ]
         self._abandoned = abandoned(self._copies)
+        real = [each for each in self._lost if each.event_seq not in self._abandoned]
+        self._left_out_before = left_out_in(real, self._is_lost)
+        """By the confirmations of lost histories."""
         self._present: list[Found] = []
         self._read, self._has_all = gaps[0].resumed - 1, True
         self._answers: dict[int, str] = {}
@@ -159,7 +167,10 @@ class Rebooking:
         system.run(self._read_present())
         users = [User(*row) for names in _in_parts(sorted(reports)) for row in self._users(names)]
         decisions = carried_out(self._present, self._is_lost)
-        replaced = [*replaced_credentials(reports, users, decisions, items)]
+        replaced = [
+            unless_left_out(each, self._left_out_before)
+            for each in replaced_credentials(reports, users, decisions, items)
+        ]
         locked = {each.name for each in users if each.password == NO_PASSWORD}
         return self._with_left_out([*with_locks(items, locked), *replaced])
 
@@ -263,6 +274,8 @@ class Rebooking:
             answer = answers.get(item.event_seq, Standing.OPEN)
             if item.new_account and answer != Standing.LEFT_OUT:  # it is that of its first deposit
                 answer = self._answers.get(item.event_seq, Standing.OPEN)
+            if item.standing == Standing.LEFT_OUT and answer != Standing.DONE:
+                return item
             if answer != Standing.OPEN and answer not in passing and item.standing != Standing.DONE:
                 return item.with_standing(answer)
             is_named = item.payment and (item.payment.reference or item.payment.reverses)
@@ -281,6 +294,13 @@ class Rebooking:
             if each.event_seq in left_out and each.standing != Standing.DONE
             else each
             for each in self.undone.items
+        ]
+        dropped = {each.event_seq for each in items if each.standing == Standing.LEFT_OUT}
+        items = [
+            each.with_standing(Standing.OPEN)
+            if each.has_obstacle and each.stand_in in dropped
+            else each
+            for each in items
         ]
         return self.undone._replace(items=_with_reversals(items))
 
@@ -308,13 +328,12 @@ class Rebooking:
         """Repeat what is open. Return those events, and the changes that wait for an approval."""
         self.undone = self._compared()  # the operator may have taken long to answer
         items, waiting = self.plan(left_out).items, list[int]()
-        dropped = [
-            new.event_seq for new, old in zip(items, self.undone.items, strict=True) if new != old
-        ]
+        dropped = self._to_leave_out(items)
         due = sorted(each for each in items if each.is_open and not each.new_account)
         parts = zip_longest(
             _in_parts([each.payment for each in due if each.payment]),
-            _in_parts(dropped),
+            # The next restore reads them from the command's record, which keeps only short lists.
+            _in_parts(dropped, SUMMARY_NUMBERS_MAX),
             _in_parts([each.cancel for each in due if each.cancel]),
             fillvalue=(),
         )
@@ -331,6 +350,18 @@ class Rebooking:
         others = (each for each in self.undone.items if not each.new_account)
         done = ended | {each.event_seq for each in others if each.standing == Standing.DONE}
         return [each.event_seq for each in due if each.event_seq in done], waiting
+
+    def _to_leave_out(self, planned: Sequence[Item]) -> list[int]:
+        """The nodes also learn the decisions of lost histories, whose copies may not last."""
+        pairs = zip(planned, self.undone.items, strict=True)
+        dropped = [(new, old) for new, old in pairs if new.standing == Standing.LEFT_OUT]
+        numbers = [new.event_seq for new, old in dropped if new != old]
+        earlier = [new.event_seq for new, _ in dropped if new.event_seq in self._left_out_before]
+        with suppress(Unreachable):  # release 0.4 leaves nothing out
+            for part in _in_parts(earlier):
+                known = ask_one(self._config, catalog.LEFT_OUT, *part)
+                numbers += (each for each in part if each not in known)
+        return list(dict.fromkeys(numbers))
 
     def end_credentials(self) -> tuple[list[Item], list[int]]:
         """Repeat only the replacements and revocations of credentials. Return their items, and the
