@@ -6,11 +6,12 @@ confirmation of the loss each find the payment booked, whichever of them comes f
 
 from __future__ import annotations
 
-from typing import Final
+from typing import Any, Final
 
 from replicated_exchange.oms import wire
 from replicated_exchange.oms.audience import Audience
 from replicated_exchange.oms.commands import (
+    BuyIn,
     Command,
     CommandKind,
     FullAdjustPositions,
@@ -79,6 +80,35 @@ def _check(state: ExchangeState, command: RecordPayment) -> None:
         booked = f"reference {command.reference!r} is booked already"
         raise RefusedError(f"{booked}: {payments.NOTHING_NEW}")
     check_bounds(state, payment)
+
+
+def close_out_warning(state: ExchangeState, *fields: Any) -> str:
+    """The answer to a query with the fields of a RecordPayment: a sentence if it closes out more
+    shares than have failed, or else "". The run that found a fail may be lost, so it is no refusal.
+    """
+    if [*map(type, fields)] != [int, int, str, int, str, int, str]:
+        raise ValueError("the values must be those of a recorded payment")
+    command = RecordPayment(*fields)
+    try:
+        _check(state, command)
+    except RefusedError:
+        return ""  # the command itself reports that
+    if (close_out := payment_of(command).close_out()) is None:
+        return ""
+    name, symbol = command.account, command.symbol
+    if isinstance(close_out, BuyIn):
+        fail = state.clearing.fails.get(name, {}).get(symbol)
+        failed, verb = fail.lacking if fail else 0, "deliver"
+    else:
+        debt = state.arrears.debts.get(name)
+        failed, verb = debt.purchases.get(symbol, 0) if debt else 0, "pay for"
+    if command.size <= failed:
+        return ""
+    return (
+        f"a {KINDS[command.reason]} of {command.size:,} is more than the {failed:,} {symbol} that "
+        f"{name} has failed to {verb}. Check the number: it is right only if the settlement run "
+        "that found the fail is lost too"
+    )
 
 
 def _record(state: ExchangeState, command: RecordPayment) -> list[Event]:

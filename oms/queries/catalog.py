@@ -36,6 +36,7 @@ PAYMENT: Query[answers.Payment, *Fields] = Query("payment", Where.OF_PAYMENT)
 PAYMENT_LIMIT: Query[int] = Query("payment_limit", Where.HOME)
 LOST_PAYMENTS: Query[Sequence[str], *Fields] = Query("lost_payments", Where.CHOSEN)
 LOST_CANCELS: Query[Sequence[str], *Fields] = Query("lost_cancels", Where.CHOSEN)
+CLOSE_OUT_WARNING: Query[str, *Fields] = Query("close_out_warning", Where.CHOSEN)
 LEFT_OUT: Query[Sequence[int], *tuple[int, ...]] = Query("left_out", Where.CHOSEN)
 INSTRUMENTS: Query[answers.Instruments, int] = Query(
     "instruments", Where.EACH_PAGED, row(instruments=joined)

@@ -6,7 +6,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any, Final
 
-from replicated_exchange.oms.operators import lost_payments, routing
+from replicated_exchange.oms.operators import lost_payments, recorded_payments, routing
 from replicated_exchange.oms.operators.fair_access import access_facts
 from replicated_exchange.oms.operators.identifiers import currency_on, identifiers_page
 from replicated_exchange.oms.operators.kyc import kyc_facts, kyc_page
@@ -164,6 +164,7 @@ OPERATOR_QUERIES: Final[dict[str, Callable[..., Any]]] = dict(
         catalog.PAYMENT_LIMIT.answered_by(lambda state: state.payments.limit),
         catalog.LOST_PAYMENTS.answered_by(lost_payments.standings),
         catalog.LOST_CANCELS.answered_by(lost_payments.cancel_standings),
+        catalog.CLOSE_OUT_WARNING.answered_by(recorded_payments.close_out_warning),
         catalog.LEFT_OUT.answered_by(lost_payments.left_out_among),
         catalog.INSTRUMENTS.answered_by(instruments_page),
         catalog.IDENTIFIERS.answered_by(identifiers_page),

@@ -320,6 +320,7 @@ MAY_ASK: Final = {
     "payment": {"operator", "page"},
     "lost_payments": {"operator", "page"},
     "lost_cancels": {"operator", "page"},
+    "close_out_warning": {"operator", "page"},
     "left_out": {"operator", "page"},
     "payment_limit": {"operator", "page"},
     "instruments": {"operator", "page"},

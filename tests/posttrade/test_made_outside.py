@@ -14,6 +14,10 @@ from replicated_exchange.oms.commands import CommandKind as Kind
 
 pytestmark = pytest.mark.embedded
 RECORD = "recovery record-payment"
+RECORDED = (
+    f"{RECORD} buy-in ACC2 20 --symbol AAPL --price 101 --reference DEPOT-9",
+    f"{RECORD} sell-out ACC1 10 --symbol MSFT --price 99 --reference DEPOT-10",
+)
 
 
 async def order(exchange, session, symbol, side, quantity):
@@ -71,7 +75,7 @@ async def test_a_late_copy_books_nothing_that_may_be_booked_by_hand(tmp_path, by
             assert gained(exchange) == before - 70
 
 
-@pytest.mark.parametrize("source", ["nodes", "store", "nodes, before the settlement"])
+@pytest.mark.parametrize("source", ["nodes", "store", "nodes, before the settlement", "recorded"])
 async def test_a_buy_in_and_a_sell_out_are_booked_again_and_their_fails_stay_closed(
     tmp_path, source
 ):
@@ -106,10 +110,14 @@ async def test_a_buy_in_and_a_sell_out_are_booked_again_and_their_fails_stay_clo
         await restore(exchange, tmp_path / ("early" if is_early else "b"))
         for folder in exchange.config.data_dir.glob("aside/*/node-*") if source == "store" else ():
             shutil.rmtree(folder)
+        is_recorded = source == "recorded"
+        for each in RECORDED if is_recorded else ():
+            for _ in ("books it", "changes nothing"):
+                assert "more than" not in (await exchange.command(*each.split())).stderr
         facts = await exchange.verb(*CONFIRM, "--yes")
         assert [(each["text"].partition(":")[0], each["standing"]) for each in facts["lost"]] == [
-            ("buy-in", "done"),
-            ("sell-out", "done"),
+            ("buy-in", "not repeated" if is_recorded else "done"),
+            ("sell-out", "not repeated" if is_recorded else "done"),
         ]
         if is_early:
             await run(exchange, "clearing settle")
@@ -117,3 +125,19 @@ async def test_a_buy_in_and_a_sell_out_are_booked_again_and_their_fails_stay_clo
         assert await books() == (["ACC1"] * is_early, *closed[1:])
         for again in (buy_in, sell_out):
             await exchange.refusal(*again.split())
+        for each in RECORDED if is_recorded else ():
+            outcome = await exchange.command(*f"{each}-TOO".split())
+            assert (outcome.returncode, "more than the 0" in outcome.stderr) == (0, True)
+
+
+async def test_a_payment_that_a_recorded_one_holds_back_can_be_recorded_too(tmp_path):
+    async with embedded_exchange(tmp_path / "x") as exchange:
+        await run(exchange, f"backup {tmp_path}/b", "accounts withdraw ACC1 50 --reference W1")
+        await restore(exchange, tmp_path / "b")
+        await run(exchange, f"{RECORD} withdrawal ACC1 50 --reference W2")
+        assert "taken for its repetition" in (await exchange.command(*CONFIRM, "--yes")).stderr
+        assert gained(exchange) == -50
+        await run(exchange, f"{RECORD} withdrawal ACC1 50 --reference W1")
+        await restore(exchange, tmp_path / "b")
+        assert standings(await exchange.verb(*CONFIRM, "--yes")) == ["done", "done"]
+        assert gained(exchange) == -100

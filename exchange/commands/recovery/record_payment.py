@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Sequence
 from typing import Final
 
 import click
 
+from replicated_exchange.cluster.errors import Unreachable
 from replicated_exchange.exchange.commands.amounts import amount_of, price_of
 from replicated_exchange.exchange.commands.nodes import (
     act,
+    ask_one,
     end_if_waiting,
     partition_with,
     proposals_in,
@@ -23,6 +26,7 @@ from replicated_exchange.exchange.commands.payments import (
 )
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.terminal.output import report
+from replicated_exchange.oms import wire
 from replicated_exchange.oms.commands import (
     AdjustPositions,
     CommandKind,
@@ -33,6 +37,7 @@ from replicated_exchange.oms.events import BookingReason
 from replicated_exchange.oms.operators.lost_payments import CLOSE_OUTS, LostPayment
 from replicated_exchange.oms.operators.recorded_payments import KINDS, OF_CASH, payment_of
 from replicated_exchange.oms.price import PAYMENT_DECIMALS
+from replicated_exchange.oms.queries import catalog
 
 _REASONS: Final = {word: BookingReason(reason) for reason, word in KINDS.items()}
 
@@ -91,8 +96,11 @@ def record_payment(
     payment = payment_of(command)
     if max(abs(payment.amount), abs(payment.cost)) >= 2**63:
         raise click.UsageError("these shares are worth more than can be counted: check the values")
-    if reason not in CLOSE_OUTS:
-        _ask_about_mistakes(place, payment, force=force, yes=yes)
+    if reason in CLOSE_OUTS:
+        warnings = _close_out_warnings(place, command)
+    else:
+        warnings = _payment_warnings(place, payment, force=force)
+    ask_about(warnings, "Book it anyway?", "nothing was booked", yes=yes or force)
     events = act(config, command, only=place.partition)
     if not (repeated := repetition_in(events)):
         end_if_waiting(proposals_in(events))
@@ -101,7 +109,15 @@ def record_payment(
     report(facts, repeated or f"recorded the {payment.describe()}")
 
 
-def _ask_about_mistakes(config: Config, payment: LostPayment, *, force: bool, yes: bool) -> None:
+def _close_out_warnings(config: Config, command: RecordPayment) -> Sequence[str]:
+    try:
+        warning = ask_one(config, catalog.CLOSE_OUT_WARNING, *wire.whole(command))
+    except Unreachable:  # the nodes of release 0.5 have no such query, and refuse the command
+        return []
+    return [warning] if warning else []
+
+
+def _payment_warnings(config: Config, payment: LostPayment, *, force: bool) -> Sequence[str]:
     """The amount is typed, and no check of funds would catch a zero too many."""
     usual: FullAdjustCash | AdjustPositions
     if payment.symbol:
@@ -112,4 +128,4 @@ def _ask_about_mistakes(config: Config, payment: LostPayment, *, force: bool, ye
     facts = payment_facts(config, usual, payment.reference)
     if facts["by_limit"] and not force:
         raise Failed(facts["by_limit"])
-    ask_about(facts["warnings"], "Book it anyway?", "nothing was booked", yes=yes or force)
+    return facts["warnings"]
