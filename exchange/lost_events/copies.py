@@ -31,7 +31,7 @@ from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.config.partitions import FOLDER_PREFIX
 from replicated_exchange.exchange.data_files import ASIDE, SPARE_RECORDS, STORE_FILE
-from replicated_exchange.exchange.lost_events.effects import IN_COPIES, matters
+from replicated_exchange.exchange.lost_events.effects import IN_COPIES, KINDS, matters
 from replicated_exchange.exchange.lost_events.items import Found
 from replicated_exchange.exchange.records.archive_location import FEW_ATTEMPTS, open_archive
 from replicated_exchange.exchange.service.replicated import ExchangeService
@@ -50,7 +50,7 @@ SINGLE_FILES: Final = losses.FILE_NAME, _STORE_FILE
 _DEEPEST: Final = 6
 _SECOND_NS: Final = 10**9
 _UNREADABLE: Final = (
-    *(OSError, ValueError, CodecError, JournalError),
+    *(OSError, ValueError, CodecError, JournalError, DayFileError),
     *(Unavailable, ConfigError, backups.BackupError),
 )
 
@@ -108,6 +108,10 @@ class Copy:
     voters: Collection[int] = ()
     beside: Sequence[Path] = ()
     """The folders of nodes for which it stands."""
+    is_diverged: bool = False
+    """Whether it is the log of a node that has left the kept history before its end."""
+    diverged: list[Found] = field(default_factory=list)
+    """Its events since then. Their numbers may also belong to others, so they are in no span."""
 
     def is_in(self, folder: Path) -> bool:
         places = Path(self.place), *self.beside
@@ -135,6 +139,10 @@ def _set_aside_ns(path: Path) -> int:
 
 class _Foreign(Exception):
     """A place has another exchange, another partition, or a history from before a reset."""
+
+
+class _Later(_Foreign):
+    """A place has the number of a kept event at a later time."""
 
 
 def copies_of(config: Config, loss: Loss, places: Places) -> list[Copy]:
@@ -172,6 +180,12 @@ def merged(copies: Sequence[Copy]) -> list[Found]:
             ):
                 events.setdefault(number, found)
     return [events[number] for number in sorted(events)]
+
+
+def diverged(copies: Sequence[Copy]) -> list[Found]:
+    """Each event of the diverged logs once."""
+    events = {(one.time_ns, one.event_seq): one for each in copies for one in each.diverged}
+    return [events[key] for key in sorted(events)]
 
 
 def abandoned(copies: Sequence[Copy]) -> set[int]:
@@ -214,6 +228,28 @@ def _extend(spans: list[Span], span: Span) -> None:
         spans.append(span)
     elif span.last > spans[-1].last:
         spans[-1] = span._replace(first=spans[-1].first)
+
+
+def _batches_in(folder: Path) -> Iterator[tuple[int, int, bool, Callable[[], Sequence[Event]]]]:
+    """Of each batch of a node: its first number, its time, whether it is certain, and a function
+    that returns its events."""
+    log, (_, committed) = Rehearsal(ExchangeService, folder), read_journal(_DISK, folder / "wal")
+    failed, end = log.first_failure(), log.replica.next_event_seq
+    oldest = min(EVENT_FILES.firsts(_DISK.list_directory(folder / EVENTS)), default=end)
+    for record in stored_records(folder / EVENTS, oldest, end) if oldest < end else ():
+        if record.events:
+            yield record.first_event_seq, record.time_ns, True, partial(unpack, record.packed)
+    for entry, index, term in log.entries:
+        if failed is not None and index >= failed.log_index:
+            return
+        batch = log.replica.apply(index, term, entry[1:])
+        if batch.events:
+            yield (
+                batch.first_event_seq,
+                batch.time_ns,
+                index <= committed,
+                partial(list, batch.events),
+            )
 
 
 class _Search:
@@ -282,8 +318,10 @@ class _Search:
     def _check(self, exchange_id: str, event_seq: int = 0, time_ns: int = 0) -> None:
         is_elsewhere = event_seq and base_of(event_seq) != base_of(self._loss.gaps[0].resumed - 1)
         is_other = exchange_id not in ("", self._loss.exchange_id)
-        if is_other or is_elsewhere or (time_ns and self._loss.contradicts(event_seq, time_ns)):
+        if is_other or is_elsewhere:
             raise _Foreign
+        if time_ns and self._loss.contradicts(event_seq, time_ns):
+            raise _Later if event_seq <= self._loss.known[0] else _Foreign
 
     def _take(
         self, copy: Copy, first: int, time_ns: int, events: Sequence[Event], is_certain: bool = True
@@ -309,7 +347,8 @@ class _Search:
         """The longest log of each group is enough, unless it lacks something."""
         for logs in self._logs.values():
             for end, folder in sorted(logs, key=lambda each: each[0], reverse=True):
-                if (copy := self.read(folder, partial(self._node, folder, end[0]))) is None:
+                copy = self.read(folder, partial(self._node, folder, end[0]))
+                if copy is None or copy.is_diverged:
                     continue
                 shorter = (path for other, path in logs if (end[0], 0) <= other <= end)
                 # The copy of a survivor says nothing about the disk that it replaces.
@@ -329,6 +368,12 @@ class _Search:
                     break
 
     def _node(self, folder: Path, term: int, copy: Copy) -> None:
+        try:
+            self._continuing_node(folder, term, copy)
+        except _Later:
+            self._diverged_node(folder, copy)
+
+    def _continuing_node(self, folder: Path, term: int, copy: Copy) -> None:
         """A node that was killed has its last events only as commands in its journal."""
         with suppress(JournalError):
             if (marker := find_marker(_DISK, folder / "wal")) is not None:
@@ -350,11 +395,35 @@ class _Search:
                 self._take(
                     copy, batch.first_event_seq, batch.time_ns, batch.events, index <= committed
                 )
-        self._check(replica.identity.cluster_id, replica.next_event_seq - 1)
+        last = replica.next_event_seq - 1
+        self._check(replica.identity.cluster_id, last)
+        if last < self._loss.known[0]:  # a snapshot may cover all that shows another history
+            with suppress(DayFileError, FileNotFoundError):
+                for record in stored_records(folder / EVENTS, last, last + 1):
+                    self._check("", last, record.time_ns * bool(record.events))
         if not is_restored(term):
             members = replica.membership
             copy.log_end = term, replica.next_event_seq - 1
             copy.voters = members.voter_ids if members else replica.identity.members
+
+    def _diverged_node(self, folder: Path, copy: Copy) -> None:
+        """Voters that have lost the end of their logs use its numbers again, at a later time. Their
+        events also reach back into the kept history, unlike those from before or after a reset."""
+        _, known_ns = self._loss.known
+        has_earlier = False
+        copy.is_diverged = True
+        copy.beside = [folder]
+        for first, time_ns, is_certain, events in _batches_in(folder):
+            if time_ns <= known_ns:
+                has_earlier = True
+                continue
+            if not has_earlier:
+                raise _Foreign
+            copy.diverged += (
+                Found(number, time_ns, event, is_certain)
+                for number, event in enumerate(events(), first)
+                if event[0] in KINDS and matters(event)
+            )
 
     def _event_files(self, copy: Copy, folder: Path, end: int) -> None:
         oldest = min(EVENT_FILES.firsts(_DISK.list_directory(folder)), default=end)

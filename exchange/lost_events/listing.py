@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from datetime import tzinfo
 from pathlib import Path
-from typing import NamedTuple, NotRequired, TypedDict
+from typing import Final, NamedTuple, NotRequired, TypedDict
 
 from replicated_exchange.cluster.gaps import SHARD_NUMBERS, Gap, base_of
 from replicated_exchange.cluster.server.plain_text import plain
@@ -17,15 +17,19 @@ from replicated_exchange.exchange.lost_events.copies import (
     Span,
     abandoned,
     copies_of,
+    diverged,
     merged,
     open_ends,
 )
 from replicated_exchange.exchange.lost_events.effects import items_in
-from replicated_exchange.exchange.lost_events.items import Item
+from replicated_exchange.exchange.lost_events.items import Found, Item
 from replicated_exchange.exchange.lost_events.payments import with_repetitions
 from replicated_exchange.exchange.terminal.output import counted, first_lines, joined, time_text
 from replicated_exchange.oms.price import format_exactly
 from replicated_exchange.oms.state.lost_history import RECORD
+
+_BY_HAND: Final = "another event may have its number: repeat it by hand"
+_RECORD_IT: Final = f"another event may have its number: book it with {RECORD}"
 
 
 class ItemFacts(TypedDict):
@@ -55,6 +59,7 @@ class CopyFacts(TypedDict):
 
 class UndoneFacts(TypedDict):
     lost: list[ItemFacts]
+    diverged: list[ItemFacts]
     copies: list[CopyFacts]
     unknown_after: list[int]
 
@@ -65,6 +70,8 @@ class Undone(NamedTuple):
     items: Sequence[Item]
     copies: Sequence[Copy]
     loss: Loss
+    diverged: Sequence[Item] = ()
+    """Those of a diverged log. No number identifies them, so only an operator can repeat them."""
 
     def lines(self, zone: tzinfo, *, is_whole: bool = False, in_detail: bool = False) -> list[str]:
         """The losses, and then the warnings. Only `in_detail` do they include the events that are
@@ -73,11 +80,16 @@ class Undone(NamedTuple):
         listed = [f"  {_item_text(each, zone)}" for each in shown]
         head = f"LOST, with an effect outside: {counted(len(listed), 'event')}"
         lines = [head, *(listed if is_whole else first_lines(listed))] if listed else []
-        read = [each for each in self.copies if each.spans or each.problem]
+        if others := [each for each in self.diverged if in_detail or each.has_obstacle]:
+            listed = [f"  {_item_text(each, zone)}" for each in others]
+            count = counted(len(listed), "event")
+            lines.append(f"LOST with a diverged log, with an effect outside: {count}")
+            lines += listed if is_whole else first_lines(listed)
+        read = [each for each in self.copies if each.spans or each.problem or each.is_diverged]
         ends = [*self.warnings(zone)]
-        if hidden := len(self.items) - len(shown):
+        if hidden := len(self.items) + len(self.diverged) - len(shown) - len(others):
             lines.append(f"Done or left out: {counted(hidden, 'lost event')}, which --list shows.")
-        if not self.items and (read or not ends):
+        if not (self.items or self.diverged) and (read or not ends):
             lines.append("The copies show no lost payment, fill at a venue or restriction.")
         sources = (_copy_text(each, zone) for each in read if in_detail or each.problem)
         return [*map(plain, lines), *ends, *map(plain, sources)]
@@ -107,6 +119,7 @@ class Undone(NamedTuple):
     def facts(self) -> UndoneFacts:
         return {
             "lost": [*map(_item_facts, self.items)],
+            "diverged": [*map(_item_facts, self.diverged)],
             "copies": [
                 {
                     "place": each.place,
@@ -130,7 +143,23 @@ def undone_after(
     roots = [each.parent if config.partition else each for each in others]
     copies = copies_of(config, loss, Places(data_folders=roots))
     items = items_in(merged(copies), loss.has, abandoned(copies))
-    return Undone([*with_repetitions(items, present=())], copies, loss)
+    discarded = by_hand(diverged_items(copies))
+    return Undone([*with_repetitions(items, present=())], copies, loss, discarded)
+
+
+def diverged_items(copies: Sequence[Copy], present: Sequence[Found] = ()) -> list[Item]:
+    """The list for the diverged logs. The `present` events show what operators have decided."""
+    events = diverged(copies)
+    numbers = {each.event_seq for each in events}
+    return items_in([*events, *present], numbers.__contains__) if events else []
+
+
+def by_hand(items: Iterable[Item]) -> list[Item]:
+    """Give each open item of a diverged log its remedy."""
+    return [
+        each.with_standing(_RECORD_IT if each.payment else _BY_HAND) if each.is_open else each
+        for each in items
+    ]
 
 
 def _item_text(item: Item, zone: tzinfo) -> str:
@@ -169,9 +198,11 @@ def _end_text(span: Span, zone: tzinfo) -> str:
 
 
 def _copy_text(copy: Copy, zone: tzinfo) -> str:
-    if not copy.spans:
+    if not (copy.spans or copy.is_diverged):
         return f"NOT READ: {copy.place}: {copy.problem}"
     reach = joined(f"event {each.first} to {_end_text(each, zone)}" for each in copy.spans)
+    if copy.is_diverged:
+        reach = "a diverged log"
     if copy.is_store:
         reach = f"payments and fills up to {_end_text(copy.spans[-1], zone)}"
     return f"Read {copy.place}: {reach}" + f". NOT ALL of it: {copy.problem}" * bool(copy.problem)

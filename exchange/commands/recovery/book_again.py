@@ -40,7 +40,7 @@ from replicated_exchange.exchange.lost_events.effects import (
     opened_account,
 )
 from replicated_exchange.exchange.lost_events.items import Found, Item, Subject
-from replicated_exchange.exchange.lost_events.listing import Undone
+from replicated_exchange.exchange.lost_events.listing import Undone, by_hand, diverged_items
 from replicated_exchange.exchange.lost_events.logins import with_locks
 from replicated_exchange.exchange.lost_events.payments import with_repetitions
 from replicated_exchange.exchange.lost_events.restrictions import (
@@ -68,6 +68,8 @@ _LOOKED_AT: Final = 200
 """A reader does not get every event, so the search for a time looks at several."""
 _TOGETHER_NS: Final = 10**9
 """A halt that is given to all partitions reaches them within this time."""
+_NO_NUMBER: Final = 2**62
+"""No event or booking has it, so the nodes recognize a payment with it only by its reference."""
 _UNKNOWN: Final = (
     "the nodes have deleted events since the loss, so it may have been repeated: check that, and "
     "repeat it by hand"
@@ -156,7 +158,26 @@ class Rebooking:
             items = [each for each in items if not self._is_left_to_home(each)]
             added = () if coming is None else {*coming, *_accounts_to_add(items)}
             items = self._with_standings(items, {*map(no_account, added)})
-        return Undone(self._with_credentials(_with_reversals(items)), self._copies, self._loss)
+        items = self._with_credentials(_with_reversals(items))
+        return Undone(items, self._copies, self._loss, self._diverged())
+
+    def _diverged(self) -> list[Item]:
+        if not any(each.diverged for each in self._copies):
+            return []
+        system.run(self._read_present())
+        items = diverged_items(self._copies, self._present)
+        named = [each.payment for each in items if each.payment and each.payment.reference]
+        booked: set[int] = set()  # a back office may have sent a payment to both histories
+        for rows in _in_parts(named):
+            asked = (row._replace(event_seq=_NO_NUMBER, number=_NO_NUMBER) for row in rows)
+            answers = ask_one(self._config, catalog.LOST_PAYMENTS, *chain(*asked))
+            pairs = zip(rows, answers, strict=True)
+            booked |= {row.event_seq for row, answer in pairs if answer == Standing.DONE}
+        items = [
+            each.with_standing(Standing.DONE) if each.event_seq in booked else each
+            for each in items
+        ]
+        return by_hand(with_repetitions(items, self._present))
 
     def _with_credentials(self, items: Sequence[Item]) -> list[Item]:
         if self._config.partition:

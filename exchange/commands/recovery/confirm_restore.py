@@ -286,7 +286,14 @@ def _check_read(turns: Sequence[_Turn], waivers: _Waivers) -> None:
 
 def _check_booked(turns: Sequence[_Turn], waivers: _Waivers) -> None:
     """Payouts must not start from balances that are known to be wrong."""
-    lists = (each.booking.undone for each in turns if each.gaps and each.booking)
+    lists = [each.booking.undone for each in turns if each.gaps and each.booking]
+    if count := sum(item.is_unbooked for each in lists for item in each.diverged):
+        waivers.fail(
+            _UNBOOKED,
+            f"the balances lack {counted(count, 'payment')} of a diverged log",
+            "Book each that was made with `exchange recovery record-payment`, and repeat this "
+            "command. To confirm without the others, add",
+        )
     if events := [item.event_seq for each in lists for item in each.items if item.is_unbooked]:
         waivers.fail(
             _UNBOOKED,
@@ -458,7 +465,7 @@ class _Turn:
         )
 
     def facts(self) -> Mapping[str, object]:
-        none: UndoneFacts = {"lost": [], "copies": [], "unknown_after": []}
+        none: UndoneFacts = {"lost": [], "diverged": [], "copies": [], "unknown_after": []}
         return {
             **(self.rebooking.undone.facts() if self.rebooking else none),
             **{"repeated": self._repeated, "confirmed": self._confirmed},
