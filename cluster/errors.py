@@ -62,6 +62,11 @@ class ClientRefused(Exception):
         super().__init__(text)
         self.code = code
 
+    @property
+    def lacks_event(self) -> bool:
+        """Whether the next event is deleted or damaged, so that only another source has it."""
+        return self.code in (Refusal.NOT_KEPT, Refusal.UNREADABLE)
+
 
 class EntryFailed(Exception):
     """A node has stopped, because it cannot apply a log entry. The text names its commands."""

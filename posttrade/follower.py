@@ -67,7 +67,7 @@ class ConsumerRunner:
         self.outage: BaseException | None = None
         """The failure of the destination or the source for which the consumer waits."""
         self.lacks_events = False
-        """The source no longer has the next event."""
+        """The source no longer has the next event, or cannot read it."""
         self.reached_ns = 0
         """The time of the cursor; 0 if it is not known."""
         self.has_worked = asyncio.Event()
@@ -230,7 +230,7 @@ class ConsumerRunner:
     def _note_problem(self, error: BaseException) -> None:
         self.failures += 1
         self.outage = error
-        self.lacks_events = isinstance(error, ClientRefused) and error.code is Refusal.NOT_KEPT
+        self.lacks_events = isinstance(error, ClientRefused) and error.lacks_event
         sentence = f"{error}. {_OVER_A_GAP}" if self.lacks_events else str(error)
         if sentence != self._problem:
             logger.error("%s is waiting after event %d: %s", self.name, self.number, sentence)

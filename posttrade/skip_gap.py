@@ -26,7 +26,7 @@ PATIENCE_S: Final = 30.0
 
 
 class PartGap(MissedFacts):
-    """The events that a consumer lacks. Unless they are deleted, it fails on them."""
+    """The events that a consumer lacks. Unless they are deleted or damaged, it fails on them."""
 
     part: str
     can_skip: bool

@@ -208,10 +208,13 @@ class Readers:
         return Standing.BEHIND if behind is None or behind > CLOSE_ENTRIES else Standing.FOLLOWS
 
     def _epoch_of(self, event_seq: int) -> int:
-        """Return the term of an event's log entry; 0 if the event is not here."""
+        """Return the term of an event's log entry; 0 if the event is not here or is damaged."""
         if not self._events.first_event_seq <= event_seq < self._events.next_event_seq:
             return 0
-        return next(self._events.records_from(event_seq)).term
+        try:
+            return next(self._events.records_from(event_seq)).term
+        except EventStoreError:
+            return 0
 
     # --- readers at the end ---
 
@@ -290,10 +293,20 @@ class Readers:
         elif refusal := self._refusal(reading):
             reading.refuse(*refusal)
         else:
-            stored = events.stored_from(reading.next_event_seq, *PIECE_LIMITS)
+            stored = self._stored_from(reading.next_event_seq)
             records = embedded(reading.piece_of(stored))
             reading.is_at_end = reading.next_event_seq == events.next_event_seq
             reading.send((FrameKind.PIECE, standing, events.next_event_seq - 1, records))
+
+    def _stored_from(self, event_seq: int) -> list[bytes]:
+        """A piece that ends before any damaged block. Raises EventStoreError inside of one."""
+        records, events, size = PIECE_LIMITS
+        while True:
+            try:
+                return self._events.stored_from(event_seq, records, events, size)
+            except EventStoreError:
+                if not (records := records // 2):
+                    raise
 
     def _refusal(self, reading: Reading) -> tuple[Refusal, str] | None:
         first, last = self._events.first_event_seq, self._events.next_event_seq - 1

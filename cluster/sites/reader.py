@@ -6,7 +6,6 @@ from collections.abc import AsyncGenerator, Mapping
 from contextlib import aclosing
 from typing import Any
 
-from replicated_exchange.cluster.codec import Refusal
 from replicated_exchange.cluster.errors import ClientRefused
 from replicated_exchange.cluster.reader import EventReader, Piece, Position
 from replicated_exchange.cluster.settings import Address
@@ -36,7 +35,7 @@ class SiteReader(EventReader):
                         yield piece
                 return
             except ClientRefused as refused:
-                if refused.code is not Refusal.NOT_KEPT:
+                if not refused.lacks_event:
                     raise
                 before, end = after, until or (await self.extent()).end
                 async with aclosing(super().pieces(after, end)) as pieces:

@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import re
 from collections.abc import Awaitable, Callable, Sequence
-from contextlib import aclosing
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -15,7 +14,7 @@ from replicated_exchange.cluster.errors import ClientRefused, NoQuorum, Unreacha
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.members.access import Names, names_in
 from replicated_exchange.cluster.monitoring.database_damage import DamageGauge
-from replicated_exchange.cluster.reader import EventReader, Position
+from replicated_exchange.cluster.reader import EventReader
 from replicated_exchange.cluster.retention.client import NodeFailure
 from replicated_exchange.cluster.server.http_library import web
 from replicated_exchange.cluster.server.tls import client_name, server_context
@@ -46,6 +45,7 @@ from replicated_exchange.posttrade.gateway_port import (
 )
 from replicated_exchange.posttrade.gateway_roles import GatewayRoles
 from replicated_exchange.posttrade.lag_reports import LagReporter
+from replicated_exchange.posttrade.readable_events import first_readable
 from replicated_exchange.posttrade.repair import Repairer
 from replicated_exchange.posttrade.reports.entries import NEVER_SEQ
 from replicated_exchange.posttrade.reports.routes import OfAllStores, ReportRoutes
@@ -228,7 +228,7 @@ def _caretaker(
 async def _next_kept(config: Config, process: Process, after: int) -> tuple[int, int]:
     """The number and the time of the first event behind `after` in the archive or at the nodes."""
     nodes = _reader(config, process, store_writer(config))
-    first, _ = await nodes.extent()
+    first, time_ns = await first_readable(nodes, after)
     archive = await asyncio.to_thread(archive_location.open_archive, config)
     if archive is not None:
         from replicated_exchange.posttrade.archive.history import history  # noqa: PLC0415
@@ -236,10 +236,7 @@ async def _next_kept(config: Config, process: Process, after: int) -> tuple[int,
         for part, last in history(await asyncio.to_thread(archive.segments), await nodes.gaps()):
             if after < last and part.first_event < first:
                 return max(part.first_event, after + 1), part.first_time_ns
-    if first > (await nodes.extent()).end.number:
-        return first, system.time_ns()
-    async with aclosing(nodes.batches(Position(number=first - 1), Position(number=first))) as found:
-        return first, (await anext(found)).time_ns
+    return first, time_ns
 
 
 async def _restate(config: Config, process: Process, effect: str) -> None:

@@ -29,7 +29,7 @@ from replicated_exchange.posttrade.repair import Repairer, Replaceable, WithoutG
 from replicated_exchange.posttrade.reports.remote import Remote
 from replicated_exchange.posttrade.store.source import StoreSource, Writer
 
-_GAP: Final = "neither the nodes nor an archive have all events since the first"
+_GAP: Final = "neither the nodes nor an archive can supply all events since the first"
 
 
 def repairer(

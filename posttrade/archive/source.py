@@ -1,4 +1,5 @@
-"""An EventSource that reads the archive wherever the nodes have deleted the next event."""
+"""An EventSource that reads the archive wherever the nodes have deleted the next event, or
+cannot read it."""
 
 from __future__ import annotations
 
@@ -39,8 +40,10 @@ class ArchiveThenNodes:
                         after = piece[-1].position
                         yield piece
             except ClientRefused as refused:
-                if refused.code is not Refusal.NOT_KEPT:
+                if not refused.lacks_event:
                     raise
+                if refused.code is Refusal.UNREADABLE:  # no later start may hide a damaged event
+                    after = after or Position()
                 before = after
                 async with aclosing(self._archived(after)) as archived:
                     async for piece in archived:

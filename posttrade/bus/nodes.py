@@ -6,7 +6,6 @@ from collections.abc import Coroutine
 from contextlib import aclosing
 from typing import Any, NamedTuple
 
-from replicated_exchange.cluster.codec import Refusal
 from replicated_exchange.cluster.errors import ClientRefused, NoQuorum, Unreachable
 from replicated_exchange.cluster.gaps import Gaps
 from replicated_exchange.cluster.machine import system
@@ -44,7 +43,7 @@ class Nodes:
             async with aclosing(batches):
                 return (await anext(batches)).time_ns
         except ClientRefused as refused:
-            if refused.code is Refusal.NOT_KEPT:
+            if refused.lacks_event:
                 return None
             raise
 

@@ -330,7 +330,8 @@ class NewEvents:
                         after = piece[-1].position
                         yield piece
             except ClientRefused as refused:
-                if refused.code not in (Refusal.OTHER_HISTORY, Refusal.NOT_YET, Refusal.NOT_KEPT):
+                is_lost = refused.code in (Refusal.OTHER_HISTORY, Refusal.NOT_YET)
+                if not (is_lost or refused.lacks_event):
                     raise
                 gap = (await self._reader.gaps()).around(after.number)
                 if gap is None:

@@ -41,8 +41,8 @@ _EFFECTS: Final = {
 def skip_gap(config: Config, yes: bool) -> None:
     """Let the post-trade process skip events that it cannot read.
 
-    These are events that have been deleted, or the rest of a log entry in which a consumer has an
-    internal error.
+    These are events that have been deleted or are damaged on all nodes, or the rest of a log entry
+    in which a consumer has an internal error.
 
     It first lists the events and the period that each consumer of the post-trade process misses.
     The store, the ledger, surveillance and the historical data keep all their rows, and mark the
