@@ -30,6 +30,7 @@ SERVED_MARK: Final = "posttrade/served"
 Only its presence and its order among two count, so it has no checksum."""
 NO_ROUTER: Final = "no-router"
 """A restored copy has this file. Only its presence counts, so it has no checksum."""
+ARCHIVE_NOTES: Final = "archive-notes"
 KEYS_SAVED: Final = "keys-saved"
 _WRITERS: Final = {
     "node": ("node-", "audit-"),
@@ -390,6 +391,12 @@ KINDS: Final = (
     Kind(
         "the next segment of the archive",
         ("posttrade/archive/*.*", "posttrade/archive/draft*/*"),
+        Format.UNCHECKED,
+        *(Backup.LEFT_OUT, Restore.KEPT, Rescue.KEPT, Reset.SET_ASIDE),
+    ),
+    Kind(
+        "the notes of damage in the archive",
+        (f"{ARCHIVE_NOTES}/*damage-*",),
         Format.UNCHECKED,
         *(Backup.LEFT_OUT, Restore.KEPT, Rescue.KEPT, Reset.SET_ASIDE),
     ),

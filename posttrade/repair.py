@@ -15,14 +15,13 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from replicated_exchange.cluster.clocks.routine import poll_pause
-from replicated_exchange.cluster.codec import Refusal
 from replicated_exchange.cluster.errors import ClientRefused
 from replicated_exchange.cluster.machine import disk_steps, system
 from replicated_exchange.cluster.machine.folders import make_folder
 from replicated_exchange.cluster.reader import EventReader, Piece, Position
 from replicated_exchange.cluster.server.http_library import web
 from replicated_exchange.cluster.storage.damage import clear_damage, note_damage
-from replicated_exchange.cluster.storage.database import damage_of, part_of
+from replicated_exchange.cluster.storage.database import MISSING, damage_of, mark_damaged, part_of
 from replicated_exchange.cluster.storage.disk import RealDisk
 from replicated_exchange.cluster.storage.slow_reading import Content, read_slowly
 from replicated_exchange.posttrade.consumer import EventSource, Unavailable
@@ -62,7 +61,7 @@ class WithoutGap:
                 async for piece in pieces:
                     yield piece
         except ClientRefused as refused:
-            if refused.code is Refusal.NOT_KEPT:
+            if refused.lacks_event:
                 raise Unavailable(self._gap) from refused
             raise
 
@@ -142,6 +141,7 @@ class Repairer:
         while True:
             while (damage := damage_of(file.path)) is None:
                 await poll_pause(_POLL_S)
+                _note_if_missing(file)
             logger.error("%s: %s", file.path.parent, damage.sentence())
             try:
                 await _Repair(file, self._fetch if self._other_process else None, self._nodes).run()
@@ -153,6 +153,14 @@ class Repairer:
         assert self._other_process is not None, "only a pair fetches"
         remote = self._other_process()
         await fetch_copy(remote, self._exchange_id, part_of(file.path), target, file.check)
+
+
+def _note_if_missing(file: Replaceable) -> None:
+    """A writer would continue in the deleted file, which no reader and no backup can open."""
+    with contextlib.suppress(OSError):
+        if any(each.is_following for each in file.writers) and not file.path.exists():
+            make_folder(file.path.parent)
+            mark_damaged(file.path, MISSING)
 
 
 def _advise(path: Path, remedy: str) -> None:
@@ -272,6 +280,8 @@ class _Repair:
         remedy = (
             f"No good copy is in reach: {self._no_fetch}, and a rebuild fails ({self._no_rebuild})"
             f". Stop this process, run `{self._file.from_backup}`, and start it again"
+            f". Without a backup, run `exchange recovery set-aside {self._file.path.parent}` "
+            "instead: the process then starts with the events that can still be read"
         )
         _advise(self._file.path, remedy if self._no_fetch and self._no_rebuild else "")
 

@@ -40,6 +40,8 @@ from replicated_exchange.cluster.storage.segment import JournalError
 
 UNWRITTEN_ROWS_MAX: Final = 200_000
 """Rows that may wait for the disk. Beyond them `Writer.add` blocks."""
+MISSING: Final = "the file is missing"
+"""The finding for a database that has been removed."""
 _BUSY_S: Final = 10.0
 _ROWS_PER_STATEMENT: Final = (128, 32, 8, 2, 1)
 _POSITION: Final = """

@@ -40,6 +40,7 @@ from replicated_exchange.cluster.snapshots.store import (
 )
 from replicated_exchange.cluster.storage.copying import Copied, copy_database, copy_file
 from replicated_exchange.cluster.storage.database import (
+    MISSING,
     DamagedDatabase,
     NewerFormat,
     check_not_marked,
@@ -110,6 +111,7 @@ from replicated_exchange.exchange.data_files import (
 )
 from replicated_exchange.exchange.folders.exchange_ids import FILE_NAME as ID_NAME
 from replicated_exchange.exchange.folders.exchange_ids import configured_exchange, noted_exchange
+from replicated_exchange.exchange.folders.missing_databases import note_missing_databases
 from replicated_exchange.exchange.service.replicated import ExchangeService
 from replicated_exchange.exchange.terminal.output import counted
 from replicated_exchange.marketdata.candles.store import file_name, last_message
@@ -505,13 +507,22 @@ class _Copier:
         self._first_event_seq = 0
         """The oldest event of the node, when the backup starts."""
         self._cursors: dict[str, tuple[Format, int]] = {}
+        self._missing = self._note_missing()
         self._postgres = max(source.store_postgres for source in sources)
         self.manifest_file = Copied(0, "")
         """Set by `finish`."""
 
     @property
     def is_empty(self) -> bool:
-        return not (self._files or self._left_out)
+        return not (self._files or self._left_out or self._missing)
+
+    def _note_missing(self) -> dict[str, Path]:
+        """Leave a note for each database that is gone. Return them by their names in a backup."""
+        found = {}
+        for root in (each.root for each in self._sources if not each.is_partial):
+            for path in note_missing_databases(dataclasses.replace(self._config, data_dir=root)):
+                found[without_spare(path.relative_to(root)).as_posix()] = path
+        return found
 
     def add_processes(self) -> None:
         """Add the files that must not be ahead of the nodes."""
@@ -599,7 +610,12 @@ class _Copier:
             self._add_database(
                 source, path, name, form, manifest.feed_message if is_current else None
             )
-        if not self._files:
+        # A file may have been repaired or removed since its turn.
+        for name, path in (self._missing | self._note_missing()).items():
+            if name not in self._files and name not in self._left_out:
+                self._left_out[name] = MISSING
+                self.damaged[name] = f"{path} is NOT in the backup: {MISSING}"
+        if not (self._files or self._left_out):
             raise BackupError(f"{config.data_dir}: contains no files that belong in a backup")
         exchange_id = self._one_exchange(manifest.exchange_id)
         if config.source is not None:

@@ -47,16 +47,22 @@ class Verifier:
         self.findings = Findings()
         self.readable: list[Manifest] = []
         """The checked segments whose files are undamaged and can be decrypted."""
+        self.damaged: dict[str, list[str]] = {}
+        """For each checked day, the problems of its files."""
+        self.differing: dict[str, list[str]] = {}
+        """For each replayed day, the problems of the replay."""
         self._archive, self._service = archive, service
         self._state: Rebuilt | None = None
 
     @contextmanager
-    def _finding(self, day: str = "") -> Iterator[None]:
+    def _finding(self, day: str = "", among: list[str] | None = None) -> Iterator[None]:
         try:
             yield
         except Damaged as damage:
             self._state = None
             self.findings.problems.append(f"{day}: {damage}" if day else str(damage))
+            if among is not None:
+                among.append(str(damage))
 
     def check_chain(self, now_s: int, head: str = "") -> list[Manifest]:
         """Check that no segment is missing or changed, and return the readable manifests. `head` is
@@ -116,17 +122,18 @@ class Verifier:
         if hole := segment.missing_events:
             text = f"events {hole[0]} to {hole[-1]} were deleted before the archive had them"
             findings.problems.append(f"{segment.day}: {text}")
-        known = len(findings.problems)
+        known, damaged = len(findings.problems), self.damaged.setdefault(segment.day, [])
         for name, file in segment.files.items():
             findings.files, findings.size = findings.files + 1, findings.size + file.size
-            with self._finding(segment.day):
+            with self._finding(segment.day, damaged):
                 self._check_file(segment, name)
         if len(findings.problems) == known and archive.can_read(segment):
             self.readable.append(segment)
-            with self._finding(segment.day):
+            differing = self.differing.setdefault(segment.day, []) if self._service else None
+            with self._finding(segment.day, differing):
                 self._check_replay(segment)
         with (
-            self._finding(segment.day),
+            self._finding(segment.day, damaged),
             archive.storage.opened(key := checksums_key(segment.number)) as path,
         ):
             if path.read_bytes() != segment.checksums():

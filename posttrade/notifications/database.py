@@ -268,6 +268,7 @@ class Database:
                 raise Unavailable(self._sentence(error)) from error
 
     def _connect(self) -> sqlite3.Connection:
+        check_not_marked(self._path)  # an empty file must not take the place of a missing one
         make_folder(self._path.parent, 0o700)
         os.chmod(self._path.parent, 0o700)  # a restore creates it with the usual mode
         db = open_database(self._path, MIGRATIONS)

@@ -260,7 +260,10 @@ def verify(config: Config, location: str, key: Path | None, **options: Any) -> i
     hash that it prints in another place: with --head, a later check also finds an archive that was
     rewritten or cut short as a whole. The events are hashed again and compared with the checkpoints
     that the nodes have signed. Exit code 1 means a problem, and 3 a bucket that cannot be read.
+    After damage in the archive of exchange.toml, `exchange status` warns on this machine until that
+    part has passed a later check.
     """
+    from replicated_exchange.exchange.records import archive_damage
     from replicated_exchange.exchange.records.audit_sources import read_keys
     from replicated_exchange.exchange.service.replicated import ExchangeService
     from replicated_exchange.posttrade.archive.verify import Verifier
@@ -270,6 +273,7 @@ def verify(config: Config, location: str, key: Path | None, **options: Any) -> i
     with opened(config, location, key) as found:
         verifier = Verifier(found, ExchangeService if options["replay"] else None)
         parts = verifier.check_chain(int(system.time()), options["head"].lower())
+        of_chain, all_days = [*verifier.findings.problems], [part.day for part in parts]
         parts = [part for part in parts if _is_of(part.day, first, last)]
         closed = sum(not found.can_read(part) for part in parts)
         if closed and (options["replay"] or node_keys):
@@ -277,7 +281,14 @@ def verify(config: Config, location: str, key: Path | None, **options: Any) -> i
             raise click.UsageError(f"{option} needs the secret key of this archive: add --key FILE")
         for part in parts:
             verifier.check_segment(part)
+        known = len(verifier.findings.problems)
         signed = _check_signed(found, verifier, node_keys, options["signatures"] or 0)
+    results = {archive_damage.CHAIN: of_chain}
+    of_signatures = verifier.findings.problems[known:]
+    if of_signatures or len(verifier.readable) == len(all_days):
+        results[archive_damage.SIGNATURES] = of_signatures
+    _keep_findings(config, location, verifier, results, all_days)
+    remedy = [archive_damage.REMEDY] * bool(verifier.findings.problems)
     findings, days = verifier.findings, len({part.day for part in parts})
     if not parts:
         findings.problems.append(f"{found.location} has no day to check")
@@ -297,9 +308,32 @@ def verify(config: Config, location: str, key: Path | None, **options: Any) -> i
         *first_lines([f"note: {each}" for each in findings.notes]),
         *(f"PROBLEM: {each}" for each in findings.problems),
         f"{found.location}: {result}: {checked}",
-        *([] if findings.problems else [f"head: {findings.head}"]),
+        *(remedy if findings.problems else [f"head: {findings.head}"]),
     )
     return EXIT_PROBLEM if findings.problems else EXIT_OK
+
+
+def _keep_findings(
+    config: Config,
+    location: str,
+    verifier: Verifier,
+    results: dict[str, list[str]],
+    days: list[str],
+) -> None:
+    """Leave and remove the notes, unless `location` is another archive, such as a copy."""
+    from replicated_exchange.exchange.records.archive_damage import keep_findings, part_of_day
+
+    own = config.archive
+    is_own_bucket = location.rstrip("/") == (own.s3 or "").rstrip("/")
+    is_own_folder = own.folder is not None and own.folder.resolve() == Path(location).resolve()
+    if location and not (is_own_bucket or is_own_folder):
+        return
+    results = results | {part_of_day(day): each for day, each in verifier.damaged.items()}
+    results |= {part_of_day(day, is_replay=True): each for day, each in verifier.differing.items()}
+    try:
+        keep_findings(config, results, days)
+    except OSError as error:
+        warn(f"`exchange status` will not show this result ({error}): check the data folder")
 
 
 def _check_signed(found: Archive, verifier: Verifier, lists: list[list[Key]], needed: int) -> int:
