@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 
 from replicated_exchange.exchange.config.file import Config, is_loopback
+from replicated_exchange.exchange.config.process_table import POST_TRADE
+from replicated_exchange.exchange.data_files import process_of
+from replicated_exchange.exchange.folders.personal_data import RECORDS as PERSONAL_DATA
 from replicated_exchange.exchange.terminal import streams
 from replicated_exchange.exchange.terminal.output import joined, wants_json
 
@@ -29,12 +32,20 @@ def shared_destinations(config: Config, *, has_own_archive: bool) -> list[str]:
     ]
 
 
-def announce_takeover(config: Config, *, as_copy: bool = False) -> dict[str, list[str]]:
-    """Print that text, and return the facts."""
-    facts, text = takeover_of(config, as_copy=as_copy)
-    for each in text:
+def announce_takeover(
+    config: Config, folders: Sequence[str], *, as_copy: bool = False
+) -> dict[str, list[str]]:
+    """Print the text for a restore of only these folders, and return the facts."""
+    has_records = any(process_of(name).startswith(POST_TRADE.name) for name in folders)
+    lines = [*_of_readers(config)] if has_records else []
+    lines += _mirrors(config) if PERSONAL_DATA in folders else ()
+    for each in _warning(lines, as_copy) if lines else ():
         streams.echo(each, err=wants_json())
-    return facts
+    return {"outside_destinations": lines}
+
+
+def _mirrors(config: Config) -> Iterator[str]:
+    return (f"mirror of personal data: {mirror}" for mirror in config.kyc.mirrors)
 
 
 def _of_readers(config: Config, *, with_archive: bool = True) -> Iterator[str]:
@@ -58,8 +69,7 @@ def _others(config: Config, *, as_copy: bool, with_feed: bool = True) -> Iterato
     addresses = config.addresses
     for venue in () if as_copy else config.venues:
         yield f"venue {venue.name}: the FIX session {venue.sender_comp_id} at {venue.address}"
-    for mirror in config.kyc.mirrors:
-        yield f"mirror of personal data: {mirror}"
+    yield from _mirrors(config)
     groups = (addresses.line_a, addresses.line_b) if addresses.multicast else ()
     if with_feed and (receivers := joined([*groups, *addresses.feed_receivers])):
         yield f"feed {config.marketdata.feed_session}: {receivers}"

@@ -55,8 +55,8 @@ def check_is_real(
             f"{manifest.exchange_id}, so this may be a rehearsal, and it would write to"
         )
         raise BackupError(
-            "\n  ".join([head, *shared]) + "\nFor a rehearsal, add --as-copy. If this is the real "
-            "exchange, and it runs nowhere else, add --take-over"
+            f"{head} these destinations: {'; '.join(shared)}. For a rehearsal, add --as-copy. If "
+            "this is the real exchange, and it runs nowhere else, add --take-over"
         )
 
 

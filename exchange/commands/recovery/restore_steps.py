@@ -448,7 +448,7 @@ def _restore_processes(config: Config, folder: Path, manifest: Manifest, request
     for warning in warnings_of(names):
         say(warning)
     is_repair = bool(running_processes(config))
-    outside = {} if is_repair else announce_takeover(config, as_copy=as_copy)
+    outside = {} if is_repair else announce_takeover(config, names, as_copy=as_copy)
     question = f"Create {joined(names)} in {config.data_dir}, as of event {manifest.event_seq}?"
     confirm(request.yes, question, "nothing was created")
     restore_processes(config, folder, manifest, exchange_id, names, is_repair=is_repair)
