@@ -20,6 +20,7 @@ RAN_ALONE: Final = "the other process has run without a spare; restart it with t
 _SITE: Final = re.compile(r"waits until site (.*) takes orders")
 _CONSENT: Final = re.compile(r"run `exchange recovery take-over \S+` on its machine$")
 _CONFIRMATION: Final = "recovery confirm-restore"
+_SKIP: Final = "recovery skip-gap"
 
 
 def site_text(site: str) -> str:
@@ -63,6 +64,8 @@ class Readiness:
     """It waits for `exchange recovery take-over`."""
     needs_confirmation: bool = False
     """It waits for `exchange recovery confirm-restore`."""
+    needs_skip: bool = False
+    """It waits for an archive, or for `exchange recovery skip-gap`."""
 
     @property
     def serves(self) -> bool:
@@ -118,8 +121,9 @@ def readiness_in(reason: str) -> Readiness:
         state = ProcessState.NOT_READY
     return Readiness(
         state,
-        reason,
+        reason.replace("\n", "; "),  # the post-trade process has a line for each of its parts
         site=site[1] if site else None,
         needs_consent=_CONSENT.search(reason) is not None,
         needs_confirmation=_CONFIRMATION in reason,
+        needs_skip=_SKIP in reason,
     )

@@ -100,8 +100,11 @@ def up(
     `exchange recovery confirm-restore`, but names it; the JSON then has "unconfirmed".
 
     If the exchange runs already, the command starts the processes that have ended, and returns when
-    they are ready. If the nodes cannot elect a leader without an operator, it exits with 4 and
-    prints their advice.
+    they are ready.
+
+    Neither form waits for an operator. It prints the advice, and leaves the processes running. The
+    exit code is 4 if the nodes cannot elect a leader, and 1 if the post-trade process has no good
+    copy of a database or cannot read its next event.
 
     After a stop of four days it warns how much time has passed. After 90 days it asks whether the
     clock is right, but only on a terminal and without --json.
@@ -152,12 +155,13 @@ def up(
         _check_time(partitions, may_ask=not as_json)
     if detach:
         flags = [*["--traders"] * traders, *traders_options, *["--restart"] * restart]
-        flags += [] if named is None else ["--partition", str(named)]
-        event = _start_detached(config, flags, timeout_s)
+        event = _start_detached(config, named, flags, timeout_s)
         if as_json:
             announcements.as_json(event)
         else:
             announcements.as_sentences(config, event, is_detached=True)
+        if advice := event.get("needs_operator"):
+            raise Failed(f"the processes run, but {'. '.join(advice)}")
         return 0
     if config.source is None:
         does = "continues the" if any(config.data_dir.glob("node-*")) else "starts a NEW"
@@ -200,15 +204,17 @@ def start_recovered(config: Config, named: int | None, *, restarts: bool) -> Non
         check_data_dir(each)
         _check_ports(each)
     _check_time(partitions, may_ask=False)
-    flags = [] if named is None else ["--partition", str(named)]
-    _start_detached(config, [*flags, *["--restart"] * restarts], _START_S)
+    event = _start_detached(config, named, ["--restart"] * restarts, _START_S)
+    for advice in event.get("needs_operator", ()):  # the caller's next steps need only the nodes
+        say(f"warning: {advice}")
 
 
 def _start_ended(partitions: list[Config], timeout_s: int, as_json: bool) -> bool:
     """Return whether an `exchange up` runs, and has started any process again."""
     from replicated_exchange.exchange.roll.platform import RollStopped
     from replicated_exchange.exchange.supervision import announcements
-    from replicated_exchange.exchange.supervision.ended import NoElection, start_ended
+    from replicated_exchange.exchange.supervision.ended import start_ended
+    from replicated_exchange.exchange.supervision.obstacles import NoElection
 
     try:
         with options.reraised(RollStopped, Failed):
@@ -267,12 +273,20 @@ def _check_ports(config: Config) -> None:
         )
 
 
-def _start_detached(config: Config, flags: list[str], timeout_s: int) -> dict[str, Any]:
+def _start_detached(
+    config: Config, named: int | None, flags: list[str], timeout_s: int
+) -> dict[str, Any]:
     from replicated_exchange.exchange.supervision import detached
+    from replicated_exchange.exchange.supervision.lifecycle import chosen_partitions
+    from replicated_exchange.exchange.supervision.obstacles import NoElection
 
     logs, down = (f"`{program()} {word}{config_words(config)}`" for word in ("logs", "down"))
+    partitions = chosen_partitions(config, named)
+    flags = flags if named is None else [*flags, "--partition", str(named)]
     try:
-        return detached.start(config, flags, timeout_s)
+        return detached.start(config, partitions, flags, timeout_s)
+    except NoElection as error:
+        raise ExitWith(options.EXIT_NO_QUORUM, str(error)) from error
     except detached.StartFailed as failure:
         problem = f"the exchange did not start: {failure}"
         raise ExitWith(failure.code, f"{problem}. {logs} shows more") from None

@@ -67,6 +67,8 @@ def as_sentences(config: Config, event: Event, *, is_detached: bool = False) -> 
             steps.insert(0, ("Add a trader", command(f"users add ann{account}")))
         steps.append(("Stop it", command("down") if is_detached else "Ctrl-C"))
         late = f" Still starting: {joined(event['not_ready'])}." if event["not_ready"] else ""
+        if "needs_operator" in event:
+            late = f" Not ready: {joined(event['not_ready'])}."
         is_whole = len(started) == len(config.partitions)
         subject = "The exchange" if is_whole else f"Partition {config.partition}"
         if "unconfirmed" in event:

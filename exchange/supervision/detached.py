@@ -5,13 +5,15 @@ from __future__ import annotations
 import contextlib
 import json
 import subprocess
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
+from functools import partial
 from typing import Final
 
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.machine.build import run_module
 from replicated_exchange.cluster.server.readiness import SERVES, Readiness
 from replicated_exchange.exchange.config.file import Config
+from replicated_exchange.exchange.config.process_table import POST_TRADE
 from replicated_exchange.exchange.config.settings import has_https
 from replicated_exchange.exchange.connections.http_client import readiness
 from replicated_exchange.exchange.data_files import SPARE_RECORDS
@@ -20,6 +22,12 @@ from replicated_exchange.exchange.machine.processes import writing_to
 from replicated_exchange.exchange.status.traders_status import NAME as TRADERS
 from replicated_exchange.exchange.supervision.announcements import Event, ending
 from replicated_exchange.exchange.supervision.lifecycle import lock_owner
+from replicated_exchange.exchange.supervision.obstacles import (
+    Lasting,
+    NoElection,
+    why_no_first_election,
+    why_no_records,
+)
 from replicated_exchange.exchange.terminal.output import say
 
 LOG_NAME: Final = "up"
@@ -39,10 +47,13 @@ class StartFailed(Exception):
         self.code = code if code > 0 else _EXIT_UNREACHABLE
 
 
-def start(config: Config, options: Sequence[str], timeout_s: float) -> Event:
+def start(
+    config: Config, partitions: Sequence[Config], options: Sequence[str], timeout_s: float
+) -> Event:
     """Return the event "ready" when all processes are ready or wait for the confirmation of a
-    restore, or the event "standby". Raises StartFailed.
-    After a TimeoutError the start continues in the background."""
+    restore, or the event "standby". If a post-trade process waits for an operator, "ready" has the
+    advice in "needs_operator". Raises StartFailed. After NoElection and TimeoutError the start
+    continues in the background."""
     path = config.data_dir / "log" / f"{LOG_NAME}.log"
     file = [] if config.source is None else ["--config", str(config.source)]
     with writing_to(path):
@@ -58,7 +69,7 @@ def start(config: Config, options: Sequence[str], timeout_s: float) -> Event:
             start_new_session=True,  # it outlives the terminal
         )
         try:
-            return _until_ready(config, child, log, timeout_s)
+            return _until_ready(config, partitions, child, log, timeout_s)
         except StartFailed, KeyboardInterrupt:
             child.terminate()
             child.wait()
@@ -67,9 +78,19 @@ def start(config: Config, options: Sequence[str], timeout_s: float) -> Event:
 
 
 def _until_ready(
-    config: Config, child: subprocess.Popen[bytes], log: LogReader, timeout_s: float
+    config: Config,
+    partitions: Sequence[Config],
+    child: subprocess.Popen[bytes],
+    log: LogReader,
+    timeout_s: float,
 ) -> Event:
     ready: Event = {}
+    elections = [Lasting(partial(why_no_first_election, each)) for each in partitions]
+    records = {
+        each.full_name(process.name): Lasting(partial(why_no_records, each, process.name))
+        for each in partitions
+        for process in each.processes(POST_TRADE)
+    }
     started_s = told_s = asked_s = system.monotonic()
     while (code := child.poll()) is None:
         # Of two simultaneous starts, one loses. It must not report the other's events.
@@ -85,8 +106,13 @@ def _until_ready(
                 raise StartFailed(f"{event['process']} {ending(event['code'])}", event["code"])
         if ready and not ready["not_ready"]:
             return ready
-        if ready and system.monotonic() - asked_s > _ASK_S:
-            if _only_confirmation_lacks(config, ready):
+        if system.monotonic() - asked_s > _ASK_S:
+            if not ready:
+                for advice in filter(None, (each.advice() for each in elections)):
+                    raise NoElection(advice)
+            elif stuck := _only_records_lack(config, ready, records):
+                return ready | {"needs_operator": stuck}
+            elif _only_confirmation_lacks(config, ready):
                 return ready | {"unconfirmed": True}
             asked_s = system.monotonic()
         if system.monotonic() - started_s > timeout_s:
@@ -110,6 +136,14 @@ def _events(log: LogReader) -> Iterator[Event]:
             say(line)
         else:
             yield event
+
+
+def _only_records_lack(config: Config, ready: Event, records: Mapping[str, Lasting]) -> list[str]:
+    """The advice for post-trade processes, once no process of another kind is worth a wait."""
+    late = ready["not_ready"]
+    advice = [*filter(None, (records[name].advice() for name in late if name in records))]
+    others = ready | {"not_ready": [name for name in late if name not in records]}
+    return advice if advice and _only_confirmation_lacks(config, others) else []
 
 
 def _only_confirmation_lacks(config: Config, ready: Event) -> bool:

@@ -17,10 +17,12 @@ import pytest
 from click.testing import CliRunner
 
 from replicated_exchange.cluster.machine.folders import make_folder, working_in
+from replicated_exchange.cluster.storage.database import mark_damaged
 from replicated_exchange.cluster.storage.disk import RealDisk
 from replicated_exchange.embedded.ports import free_base_port
 from replicated_exchange.exchange.cli import cli
 from replicated_exchange.exchange.config.file import load
+from replicated_exchange.exchange.data_files import NOTIFICATIONS_FILE
 from replicated_exchange.exchange.exit_codes import exit_code_of
 from replicated_exchange.exchange.folders.new_folder import write_exchange_folder
 from replicated_exchange.exchange.machine.log import LogFile
@@ -28,6 +30,7 @@ from replicated_exchange.exchange.machine.log_reader import LogReader
 from replicated_exchange.exchange.machine.processes import check_data_dir, pid_path, running_pid
 from replicated_exchange.exchange.supervision import lifecycle
 from replicated_exchange.harness.deadlines import scaled
+from replicated_exchange.harness.local import WITH_POST_TRADE
 
 EXCHANGE = [sys.executable, "-m", "replicated_exchange"]
 
@@ -346,3 +349,31 @@ def test_up_ends_if_only_the_archive_is_left_and_starts_after_a_reset(config):
     assert not lifecycle.own_pids(config)
     for words in ("reset --yes", "up --detach"):
         assert run(config, *words.split()).returncode == 0
+
+
+@pytest.mark.long
+@pytest.mark.processes
+def test_up_does_not_wait_for_voters_with_empty_folders(config):
+    assert run(config, "up", "--detach").returncode == 0
+    run(config, "down")
+    for name in ("node-2", "node-3"):
+        shutil.rmtree(config.data_dir / name)
+    done = run(config, "up", "--detach")
+    assert (done.returncode, "recovery rescue" in done.stderr.splitlines()[-1]) == (4, True)
+    assert running_pid(config, "node-1")
+
+
+@pytest.mark.long
+@pytest.mark.processes
+def test_up_does_not_wait_for_a_database_that_needs_an_operator(tmp_path):
+    keys = WITH_POST_TRADE | {"notifications.webhook_hosts": '["localhost"]'}
+    config = load(write_exchange_folder(tmp_path, free_base_port(), keys))
+    (path := config.data_dir / NOTIFICATIONS_FILE).parent.mkdir()
+    mark_damaged(path, "a finding")
+    try:
+        done = run(config, "up", "--detach")
+        assert (done.returncode, "Not ready: posttrade" in done.stdout) == (1, True), done
+        assert "--process notifications" in done.stderr.splitlines()[-1]
+        assert running_pid(config, "posttrade")
+    finally:
+        invoke(config, "down")
