@@ -111,8 +111,8 @@ from replicated_exchange.exchange.data_files import (
 )
 from replicated_exchange.exchange.folders.exchange_ids import FILE_NAME as ID_NAME
 from replicated_exchange.exchange.folders.exchange_ids import configured_exchange, noted_exchange
-from replicated_exchange.exchange.folders.missing_databases import note_missing_databases
 from replicated_exchange.exchange.service.replicated import ExchangeService
+from replicated_exchange.exchange.status.missing_databases import note_missing_databases
 from replicated_exchange.exchange.terminal.output import counted
 from replicated_exchange.marketdata.candles.store import file_name, last_message
 from replicated_exchange.marketdata.publisher import SINK_NAME

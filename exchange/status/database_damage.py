@@ -14,8 +14,8 @@ from replicated_exchange.exchange.config.process_table import POST_TRADE, Proces
 from replicated_exchange.exchange.connections.http_client import CONNECT_ERRORS, get_json
 from replicated_exchange.exchange.connections.serving_records import WAITING_PATH
 from replicated_exchange.exchange.data_files import DATABASE_DAMAGE, files_of
-from replicated_exchange.exchange.folders.missing_databases import note_missing_databases
-from replicated_exchange.exchange.records.archive_damage import archive_warnings
+from replicated_exchange.exchange.status.archive_damage import archive_warnings
+from replicated_exchange.exchange.status.missing_databases import note_missing_databases
 from replicated_exchange.exchange.terminal.output import WarningLine
 
 _TIMEOUT_S: Final = 1.0

@@ -170,7 +170,7 @@ async def lose_the_ledger(venue):
     await venue.exchange.terminate("posttrade")
     shutil.rmtree(venue.data / "store")
     await venue.exchange.start_only("posttrade")
-    await venue.verb("accounts", "deposit", "ACC9", "1")
+    await venue.verb("accounts", "deposit", "ACC9", "1", "--yes")
     await asyncio.sleep(3)
 
 

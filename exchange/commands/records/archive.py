@@ -263,9 +263,9 @@ def verify(config: Config, location: str, key: Path | None, **options: Any) -> i
     After damage in the archive of exchange.toml, `exchange status` warns on this machine until that
     part has passed a later check.
     """
-    from replicated_exchange.exchange.records import archive_damage
     from replicated_exchange.exchange.records.audit_sources import read_keys
     from replicated_exchange.exchange.service.replicated import ExchangeService
+    from replicated_exchange.exchange.status import archive_damage
     from replicated_exchange.posttrade.archive.verify import Verifier
 
     first, last = options["first"], options["last"]
@@ -321,7 +321,7 @@ def _keep_findings(
     days: list[str],
 ) -> None:
     """Leave and remove the notes, unless `location` is another archive, such as a copy."""
-    from replicated_exchange.exchange.records.archive_damage import keep_findings, part_of_day
+    from replicated_exchange.exchange.status.archive_damage import keep_findings, part_of_day
 
     own = config.archive
     is_own_bucket = location.rstrip("/") == (own.s3 or "").rstrip("/")
