@@ -59,8 +59,8 @@ class RepairFacts(TypedDict, total=False):
 
     damage: dict[str, str]
     """For each part of the node: a sentence while it is not whole, else ""."""
-    scrub_passes: int
-    states_confirmed: int
+    scrub_pass_count: int
+    confirmed_state_count: int
 
 
 class RulesFacts(TypedDict, total=False):

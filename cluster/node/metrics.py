@@ -76,8 +76,8 @@ _COUNTERS: Final = {
     "forks": ("forks_total", "Children forked for snapshots and state hashes"),
     "replay_checks_passed": ("replay_checks_total", "Replay checks that passed"),
     "replay_checks_failed": ("replay_check_failures_total", "Replay checks without a result"),
-    "scrub_passes": ("scrub_passes_total", "Passes in which the node has read all its files"),
-    "states_confirmed": (
+    "scrub_pass_count": ("scrub_passes_total", "Passes in which the node has read all its files"),
+    "confirmed_state_count": (
         "states_confirmed_total",
         "Comparisons in which a majority had this node's state",
     ),

@@ -195,8 +195,8 @@ class NodeRepair:
         )
         return {
             "damage": dict.fromkeys(self._parts, "") | {n.part: n.sentence() for n in notes},
-            "scrub_passes": self._scrub.passes,
-            "states_confirmed": self._confirmations,
+            "scrub_pass_count": self._scrub.passes,
+            "confirmed_state_count": self._confirmations,
         }
 
     def _obstacle(self, part: str) -> str:

@@ -119,8 +119,8 @@ class LiveNode:
 
         storage.snapshots.publish = noted  # type: ignore[method-assign]
 
-    def _snapshot_received(self, index: int) -> None:
-        self.received = index
+    def _snapshot_received(self, why: str) -> None:
+        self.received = index = self.core.raft.snapshots.receiver._index
         self.disk.note("snapshot", index)
         self.cluster.tasks.append(asyncio.ensure_future(self._restart()))
 

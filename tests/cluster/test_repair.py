@@ -311,7 +311,7 @@ async def test_healthy_nodes_confirm_each_other_through_a_failover(cluster):
     async with asyncio.timeout(scaled(60)):
         while True:
             facts = await cluster.answers(leader)
-            if facts["states_confirmed"] > 2 and facts["scrub_passes"]:
+            if facts["confirmed_state_count"] > 2 and facts["scrub_pass_count"]:
                 break
             await asyncio.sleep(0.2)
     assert all("damaged" not in cluster.log(node) for node in NODES)

@@ -104,7 +104,11 @@ CASES = [
         {"client_order_id": "AAPL"},
         followed={"client_order_id": "MSFT"},
     ),
-    Case("DELETE", "/v2/positions/{symbol}", followed={"qty": 2, "percentage": 50}),
+    Case(
+        "DELETE",
+        "/v2/positions/{symbol}",
+        followed={"qty": 2, "percentage": 50, "client_order_id": "closing"},
+    ),
     Case("DELETE", "/v2/positions", followed={"cancel_orders": "true"}),
     _ACTIVITIES,
     _ACTIVITIES._replace(path="/v2/account/activities/{activity_type}"),

@@ -56,7 +56,7 @@ async def test_it_takes_the_longest_log_even_of_an_observer(tmp_path):
     async with started(exchange, *NODES, "node-4"):
         await exchange.kill("node-3")
         await asyncio.sleep(2)
-        await exchange.verb("accounts", "deposit", "ACC1", "5")
+        await exchange.verb("accounts", "deposit", "ACC1", "5", "--yes")
         await asyncio.sleep(1)
     destroy(exchange, "node-1", "node-2")
     facts = await exchange.verb(*RESCUE)
@@ -71,7 +71,7 @@ async def test_a_longer_log_that_cannot_be_used_is_given_up_only_by_force(tmp_pa
         await exchange.kill("node-3")
         await asyncio.sleep(2)
         for _ in range(3):
-            await exchange.verb("accounts", "deposit", "ACC1", "5")
+            await exchange.verb("accounts", "deposit", "ACC1", "5", "--yes")
             await exchange.verb("cluster", "snapshot", "--node", 2)
     destroy(exchange, "node-1")
     for path in exchange.config.data_dir.glob("node-2/snapshots/*"):
@@ -83,7 +83,7 @@ async def test_a_longer_log_that_cannot_be_used_is_given_up_only_by_force(tmp_pa
 
 async def test_nothing_moves_after_a_slip_or_a_failed_copy(tmp_path, monkeypatch):
     async with started(exchange := new_embedded_exchange(tmp_path), *NODES):
-        await exchange.verb("accounts", "deposit", "ACC1", "5")
+        await exchange.verb("accounts", "deposit", "ACC1", "5", "--yes")
     data = exchange.config.data_dir
     destroy(exchange, "node-1", "node-2")
     exchange.spawn("node-1")

@@ -179,7 +179,7 @@ async def test_a_request_that_changes_something_refuses_what_it_does_not_define(
                     assert "has no body" in text
                 checked += 1
     assert checked > 18
-    for path in ("orders?symbol=MSFT", "positions/TSLA?qty=1&client_order_id=a"):
+    for path in ("orders?symbol=MSFT", "positions/TSLA?qty=1&limit_price=1"):
         assert "unknown parameter" in await ann.refusal("DELETE", f"/v2/{path}")
     assert await ann.get("/v2/orders?symbols=ZVZZT") == [order]
     await ann.ok("DELETE", f"/v2/orders/{order['id']}", {})
@@ -457,6 +457,7 @@ async def test_without_a_majority_the_copy_of_a_sale_is_not_denied(site: Site) -
         for node in nodes:
             exchange.signal(node, signal.SIGCONT)
     await exchange.wait_until_whole()
+    await asyncio.sleep(5)  # the gateways, which later tests use, find the leader again
     assert (copy.status, copy.body) == (200, first)
     assert (unknown.status, unknown.body["code"]) == (503, 50310004)
 
