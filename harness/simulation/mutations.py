@@ -579,7 +579,7 @@ FOLDERS = (
         node_storage,
         "check_identity",
         always(None),
-        also=((core, "check_identity", always(None)),),
+        also=((core, "check_identity", always(None)), (evidence, "check_identity", always(None))),
     ),
 )
 

@@ -27,6 +27,7 @@ from replicated_exchange.cluster.core import NodeCore
 from replicated_exchange.cluster.interface import AppliedBatch
 from replicated_exchange.cluster.runtime import LiveRuntime
 from replicated_exchange.cluster.snapshots.node_storage import NodeFolders, NodeStorage
+from replicated_exchange.cluster.storage.event_store import EventStoreError
 from replicated_exchange.cluster.storage.marker import read_marker
 from replicated_exchange.embedded.ports import free_base_port
 from replicated_exchange.exchange.service.replicated import ExchangeService
@@ -305,7 +306,10 @@ class NodePromises:
         if storage.base_index < self._snapshot:
             raise Broken(f"starts after entry {storage.base_index}, not {self._snapshot}")
         replica, journal, events = storage.replica, storage.journal, storage.events
-        batches = list(events.read_from(events.first_event_seq))
+        try:
+            batches = list(events.read_from(events.first_event_seq))
+        except EventStoreError as error:
+            raise Broken(str(error)) from error
         # The store does not keep the rules of a batch.
         known = [batch._replace(rules=0) for seq, batch in sorted(self._events.items())]
         if batches != [b for b in known if b.first_event_seq < replica.next_event_seq]:
