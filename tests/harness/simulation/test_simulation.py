@@ -77,7 +77,7 @@ NOTICED_BY = {
     "A12": 15,
     "A13": 6,
     "A18, with A13 out": 42,
-    "A19, with disk first out": 392,
+    "A19, with disk first out": 2331,
     "A20": 36,
     "A4": 238,
     "C2": 9,
