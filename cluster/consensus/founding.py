@@ -36,7 +36,8 @@ _NEW_EXCHANGE: Final = (
     "For a new exchange instead, stop all processes, and run `exchange reset` on every machine"
 )
 _NO_LOG_LEFT: Final = (
-    "the log of every voter is damaged or lost. Restore a backup with `exchange restore`"
+    "the log of every voter is damaged or lost. Restore a backup with `exchange restore`. "
+    + _NEW_EXCHANGE
 )
 
 Answers = Mapping[int, tuple[int, Position]]

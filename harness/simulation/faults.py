@@ -236,7 +236,9 @@ class Nemesis:
             member.start_after(self.world.rng.uniform(0.01, 0.3))
 
     def _flip_bit(self, member: SimulatedNode) -> None:
-        if member.flipped or not self.may_lose_disk(member):
+        """Before the first commit, a node cannot know that its damaged journal was empty. It then
+        waits for an operator (rule R2)."""
+        if member.flipped or not self.may_lose_disk(member) or self.checks.newest_committed < 2:
             return
         if member.is_up:
             member.crash(power_loss=self.world.rng.random() < 0.5)

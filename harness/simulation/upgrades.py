@@ -81,7 +81,8 @@ class NextRelease(ExchangeService):
     @classmethod
     def restore(cls, parts: Iterable[Part]) -> NextRelease:
         rest = iter(parts)
-        first = next(rest)
+        if (first := next(rest, None)) is None:
+            raise ValueError("the snapshot has no part of the service")
         is_next = first[0] == _MARK
         service = cls(ExchangeStateMachine.restore(rest if is_next else chain([first], rest)))
         service.is_next, service.count = is_next, first[1] if is_next else 0
