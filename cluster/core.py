@@ -185,7 +185,9 @@ class NodeCore:
             derived=applier.derived,
             replay=replay,
             day_files=lambda: applier.day_files(self.raft.applied_index),
-            on_snapshot_received=lambda index: restart(f"snapshot {index} has arrived"),
+            on_snapshot_received=lambda index: restart(
+                f"the snapshot after entry {index} has arrived"
+            ),
             on_diverged=lambda finding: self.repair.differs_from_journal(finding),  # noqa: PLW0108
             wall_clock_ns=wall_clock_ns,
             steady_clock_ns=steady_clock_ns,

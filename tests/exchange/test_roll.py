@@ -355,7 +355,7 @@ def test_each_release_takes_the_snapshots_of_the_other_and_all_go_back(tmp_path,
             for other in {1, 2, 3} - {node}:
                 await verb(exchange, "snapshot", "--node", other)
         await verb(exchange, "roll", name, "--program", command)
-        assert "restarting on it" in (exchange.config.data_dir / "log" / f"{name}.log").read_text()
+        assert " has arrived" in (exchange.config.data_dir / "log" / f"{name}.log").read_text()
         assert len(await rules_of(exchange)) == 2
 
     async def story(drill: Drill) -> None:
