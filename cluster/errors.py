@@ -14,6 +14,10 @@ NO_NODE_ANSWERS: Final = "no node answers: is the exchange up?"
 RUNBOOK: Final = "docs/operate/runbooks.md, A command stops all nodes"
 
 
+class JournalError(Exception):
+    """The journal cannot be trusted or continued; the text gives file, place, fault and remedy."""
+
+
 class Unreachable(Exception):
     """A node, or every node, does not answer."""
 

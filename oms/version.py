@@ -113,8 +113,9 @@ class Rules:
         of each account. A balance beyond it may shrink."""
         self.notes_funded_accounts = since_7
         """The state records that a payment has reached an account with play money."""
-        self.keeps_older_funding = since_8
-        """It also records a payment from before rules 7, when it forgets that booking."""
+        self.guards_real_money = since_8
+        """It also records a payment from before rules 7, when it forgets that booking.
+        The record of a withdrawal warns that its account may have won play money."""
         self.keeps_kyc_findings = since_6
         """An adverse result of the KYC provider takes effect whatever its time, and is recorded.
         The provider's other results continue during a review."""

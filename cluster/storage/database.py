@@ -25,6 +25,7 @@ from weakref import WeakValueDictionary
 
 from replicated_exchange import native
 from replicated_exchange.cluster.codec import Position
+from replicated_exchange.cluster.errors import JournalError
 from replicated_exchange.cluster.machine import disk_steps, system, versions
 from replicated_exchange.cluster.machine.waits import wait_at_most
 from replicated_exchange.cluster.server.disk_reserve import RESERVE
@@ -36,7 +37,6 @@ from replicated_exchange.cluster.storage.damage import (
     noted_damage,
 )
 from replicated_exchange.cluster.storage.disk import RealDisk
-from replicated_exchange.cluster.storage.segment import JournalError
 
 UNWRITTEN_ROWS_MAX: Final = 200_000
 """Rows that may wait for the disk. Beyond them `Writer.add` blocks."""

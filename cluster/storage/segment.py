@@ -39,6 +39,7 @@ from typing import Final, NamedTuple
 from crc32c import crc32c
 
 from replicated_exchange import native
+from replicated_exchange.cluster.errors import JournalError as JournalError  # noqa: PLC0414
 from replicated_exchange.cluster.storage.disk import (
     Disk,
     DiskFile,
@@ -69,10 +70,6 @@ AHEAD_BYTES: Final = 256 << 10
 """Zeros that a small flush writes behind its records when it reaches unwritten space. The first
 write to a reserved block also changes the file system's tables, which doubles the sync's time."""
 _SMALL_FLUSH_BYTES: Final = AHEAD_BYTES // 4
-
-
-class JournalError(Exception):
-    """The journal cannot be trusted or continued; the text gives file, place, fault and remedy."""
 
 
 class DamagedLog(JournalError):

@@ -26,7 +26,7 @@ def paper_among(state: ExchangeState, names: Iterable[str]) -> list[str]:
 
 def keep_funding(state: ExchangeState, forgotten: Iterable[Reversible]) -> None:
     """A forgotten booking of rules 6 was the only sign that its account has real money."""
-    for each in forgotten if state.rules.keeps_older_funding else ():
+    for each in forgotten if state.rules.guards_real_money else ():
         is_blocked = state.bookings.blocks.get(each.account) == BLOCK_NOTE
         is_noted = state.paper_accounts.of(each.account).funding
         if is_blocked and not (is_noted or each.reversed_by):

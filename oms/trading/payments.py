@@ -319,7 +319,7 @@ def warnings_about(state: ExchangeState, payment: Payment, command: Command) -> 
     warnings += _similar_references(state, command) + _equal_corrections(state, [payment])
     if payment.amount > 0:
         warnings += warnings_of_funding(state, [payment.target or payment.account])
-    elif payment.amount < 0:
+    elif payment.amount < 0 and state.rules.guards_real_money:
         warnings += warnings_of_payout(state, payment.account)
     value = _value_of(state, payment)
     if value > max(PLAUSIBLE_VALUE, PLAUSIBLE_FACTOR * abs(account.equity)):

@@ -16,7 +16,10 @@ HINTS = FOLDER / "noticed-by.json"
 """For each flip, the log to try first. It only saves time."""
 UNREACHABLE = {
     "assigns_exercises-on": "only ExerciseRights reads it, which rules 4 do not have",
-    "keeps_older_funding-on": "it concerns bookings of rules 6, and a log has one version",
+    "guards_real_money-on": (
+        "it concerns bookings of rules 6, and a log has one version. The fixtures of the releases "
+        "notice its warning, which is in the record of an action"
+    ),
 }
 """Flips that cannot change any log of that version, with the reason."""
 
