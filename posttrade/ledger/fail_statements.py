@@ -248,7 +248,9 @@ class StatingFollower:
                     "ledger will try again"
                 )
                 if problem != self._problem:
-                    logger.warning("%s", problem)
+                    # The nodes may start after this process, and `status` shows the problem.
+                    is_starting = done is None and not isinstance(error, ClientRefused | ValueError)
+                    (logger.info if is_starting else logger.warning)("%s", problem)
                 self._problem, self._takes_receivables = problem, False
                 await asyncio.tasks.sleep(_AGAIN_S)
             else:

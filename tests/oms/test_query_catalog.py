@@ -48,6 +48,7 @@ def special_values(account):
         "positions": (account, 0),
         "limits": (int(Scope.ACCOUNT), account),
         "payment": (int(CommandKind.ADJUST_CASH), account, 1, ""),
+        "close_out_warning": (int(CommandKind.RECORD_PAYMENT), 1, account, 1, "AAPL", 1, "B1"),
         "action_effect": ("AAPL", 1, "", 2, 1, 0),
         "shown_sessions": (TO_WEB_GATEWAYS,),
         "customer": (TO_WEB_GATEWAYS, "ann"),
