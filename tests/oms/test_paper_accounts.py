@@ -163,7 +163,10 @@ def test_it_still_counts_when_later_bookings_have_displaced_it(payment, is_rever
     assert site.facts()["is_paper"] is is_reversed
 
 
-@pytest.mark.parametrize(("rules", "warns"), [({}, True), ({"cash": 0}, False)])
+@pytest.mark.parametrize(
+    ("rules", "warns"),
+    [({"rules": 8}, True), ({"rules": 8, "cash": 0}, False), ({"rules": 7}, False)],
+)
 def test_a_withdrawal_warns_where_it_may_be_play_money(rules, warns):
     site = Site(**rules)
     other = site.state.sessions["S"].account.account
