@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 from local_cluster import until, verified_cluster
 from node_process import NODES
+from support.damaged_files import flip
 from test_runbooks import (
     Operator,
     events_from_the_first,
@@ -36,17 +37,6 @@ def cluster(tmp_path, request, monkeypatch):
         monkeypatch.setenv("TEST_REPAIR_INTERVAL_S", str(seconds))
     with verified_cluster(request, tmp_path) as made:
         yield made
-
-
-def flip(path: Path, share: float = 0.5) -> bytes:
-    """Change one bit in place, and return the damaged content."""
-    content = bytearray(path.read_bytes())
-    at = int(len(content.rstrip(b"\0")) * share)
-    content[at] ^= 1
-    with path.open("r+b") as file:
-        file.seek(at)
-        file.write(content[at : at + 1])
-    return bytes(content)
 
 
 def oldest(cluster, node: int, pattern: str) -> Path:

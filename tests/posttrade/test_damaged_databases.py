@@ -11,6 +11,7 @@ from dataclasses import replace
 import pytest
 from clearing_lab import rows_in
 from running_store import SESSIONS
+from support.damaged_files import ruin
 from support.embedded import new_embedded_exchange, started
 from test_posttrade_spare import FIRST, NODES, PAIR, SPARE, check_store, process, until_it_says
 
@@ -34,16 +35,6 @@ ALONE = WITH_POST_TRADE | {"risk.enabled": "true", "surveillance.enabled": "true
 @pytest.fixture(autouse=True)
 def any_disk_has_room(monkeypatch):
     monkeypatch.setattr(file_transfer, "ROOM_BYTES", 0)
-
-
-def ruin(path, table):
-    """Change the first byte of a table's first page, in a file that no process has open."""
-    with closing(sqlite3.connect(path)) as db:
-        [(page,)] = db.execute("SELECT rootpage FROM sqlite_master WHERE name = ?", (table,))
-        [(size,)] = db.execute("PRAGMA page_size")
-    with path.open("r+b") as file:
-        file.seek((page - 1) * size)
-        file.write(b"\x07")
 
 
 def count(path, table):

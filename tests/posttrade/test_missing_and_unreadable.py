@@ -6,8 +6,9 @@ import shutil
 
 import pytest
 from running_store import SESSIONS
+from support.damaged_files import ruin
 from support.embedded import new_embedded_exchange, started
-from test_damaged_databases import ALERTS, ALONE, HISTORY, STORE, ruin, until_repaired
+from test_damaged_databases import ALERTS, ALONE, HISTORY, STORE, until_repaired
 from test_posttrade_spare import FIRST, NODES, PAIR, SPARE, check_store
 
 from replicated_exchange.cluster.errors import ClientRefused
