@@ -97,6 +97,15 @@ def test_only_a_change_of_its_files_brings_a_part_back(checkout, edit, comes_bac
     assert part.has_changed(checkout) == comes_back
 
 
+def test_any_file_but_the_record_brings_the_slow_tests_back(checkout):
+    (checkout / "Makefile").write_text("part-slow part-sanitizers:\n\t@true\n")
+    for name in "slow", "sanitizers":
+        assert PARTS[name].run(checkout) == 0
+        assert not PARTS["slow"].has_changed(checkout)
+    (checkout / "native/a.c").write_text("b")
+    assert PARTS["slow"].has_changed(checkout)
+
+
 @pytest.mark.parametrize(
     ("recipe", "code"), [("false", 2), ("echo b > native/a.c", 0), ('[ -n "$1" ]', 2)]
 )

@@ -44,7 +44,7 @@ class Part(NamedTuple):
     def hash_of_files(self, checkout: Path = ROOT) -> str | None:
         """Covers the names and contents of its tests and its subject, committed or not. None
         outside a git checkout, where nothing says which files are only build products."""
-        paths = [*self.subject, *(f"tests/{each}" for each in self.files)]
+        paths = [*self.subject, *(f"tests/{each}" for each in self.files), f":!{RECORD}"]
         line = ["git", "ls-files", "-z", "--cached", "--others", "--exclude-standard", "--", *paths]
         listed = subprocess.run(line, cwd=checkout, capture_output=True, text=True, check=False)
         if listed.returncode:
