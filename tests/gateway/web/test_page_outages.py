@@ -3,6 +3,7 @@ ended leads to the login form."""
 
 from __future__ import annotations
 
+import re
 import signal
 from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager
@@ -106,7 +107,8 @@ def test_every_end_of_a_login_leads_to_the_form(desk: Desk, monkeypatch: Any) ->
         await expect(reason).to_have_text("Your login has ended. Log in again.")
 
         await desk.log_in(desk.ann)
-        await page.route("**/v1/trading-status*", lambda route: None)  # so the order is the first
+        # Any other request could learn of the end before the order does.
+        await page.route(re.compile("/v1/(?!orders$)"), lambda route: None)
         await desk.review("b", "100", "94.00")
         await page.context.clear_cookies()
         with monkeypatch.context() as expired:  # the gateway's side of an expiry
