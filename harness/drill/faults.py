@@ -81,7 +81,7 @@ class _Signs:
         self._leader, self._lost = observer.leader, observer.away
         self._disconnects = _disconnects(traders)
         self._texts: list[str] = []
-        self._has_seen_election = False
+        self._has_seen_silence = False
 
     def has_new(self) -> bool:
         """Whether there is a sign since the last call."""
@@ -91,16 +91,18 @@ class _Signs:
         if (disconnects := _disconnects(self._traders)) > self._disconnects:
             texts.append("the FIX connection ended")
         is_elected = observer.leader not in (None, self._leader)
-        self._has_seen_election |= is_elected
         self._leader, self._disconnects = observer.leader or self._leader, disconnects
         self._texts += [text for text in texts if text not in self._texts]
         answered_ns = max(each.ledger.reports[-1].received_ns for each in self._traders)
-        if is_new := bool(texts) or is_elected or now_ns - answered_ns > _SILENCE_NS:
+        is_silent = now_ns - answered_ns > _SILENCE_NS
+        self._has_seen_silence |= is_silent
+        if is_new := bool(texts) or is_elected or is_silent:
             self.latest_ns = now_ns
         return is_new
 
     def description(self) -> str:
-        other = "a leader was elected" if self._has_seen_election else "the answers stopped"
+        """An election comes last, because it explains no long pause, and the terms show it."""
+        other = "the answers stopped" if self._has_seen_silence else "a leader was elected"
         return ", and ".join(self._texts) or other
 
 

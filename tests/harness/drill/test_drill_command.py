@@ -15,8 +15,10 @@ from pathlib import Path
 
 import pytest
 from drill_lab import PROGRAM, facts_of, new_exchange, running, typed
+from edited_files import set_key
 
 from replicated_exchange.clients.fix_client import FixClient, new_order_single
+from replicated_exchange.exchange.config.file import load
 from replicated_exchange.exchange.machine.processes import running_pid
 from replicated_exchange.harness.commands.drill import FAULTS
 from replicated_exchange.harness.local import wait_for
@@ -26,7 +28,11 @@ DRILL = "cluster", "drill"
 
 @pytest.fixture(scope="module")
 def config(processes, tmp_path_factory):
-    with running(new_exchange(tmp_path_factory.mktemp("drill"))) as config:
+    """With the default timeout, the tests beside these would cause elections that a watch reports.
+    The guide of the drill and the last test here run with the default."""
+    config = new_exchange(tmp_path_factory.mktemp("drill"))
+    set_key(config.source, "cluster.suspect_after_ms", "1000")
+    with running(load(config.source)) as config:
         yield config
 
 
@@ -144,6 +150,26 @@ def test_it_sees_the_whole_pause_of_a_frozen_process(config, process, sign, leas
         assert drill.wait() == 0
     assert seen.startswith(f"{sign.format(leader)}: leader "), seen
     assert int(seen.split()[-2].replace(",", "")) >= least_ms, seen
+
+
+@pytest.mark.parametrize(
+    ("frozen_s", "sign"), [(3, "the answers stopped"), (0, "a leader was elected")]
+)
+def test_an_election_does_not_hide_a_frozen_gateway(config, frozen_s, sign):
+    gateway, old = pids(config)["gateway-fix"], facts_of(config, "status")["leader"]
+    with started(config, "--watch", first_lines=2) as drill:
+        if frozen_s:
+            os.kill(gateway, signal.SIGSTOP)
+        try:
+            facts_of(config, "cluster", "transfer-leader")
+            time.sleep(frozen_s)  # the length of the fault
+        finally:
+            os.kill(gateway, signal.SIGCONT)
+        seen = drill.stdout.readline()
+        drill.send_signal(signal.SIGTERM)
+        assert drill.wait() == 0
+    assert seen.startswith(f"{sign}: leader {old} "), seen
+    assert f"-> {old} " not in seen
 
 
 def test_a_node_whose_status_is_late_is_no_fault(config):
