@@ -12,6 +12,7 @@ from pathlib import Path
 import pytest
 from chaos_exchange import HANGS, SMALL_SEGMENTS, WITHOUT_RESERVE, exchange_with_disks, small_disk
 from story import RunStory, followers, name
+from support.damaged_files import flip
 
 from replicated_exchange.exchange.wiring.running import EXIT_BUG
 from replicated_exchange.harness.drill.story import Drill
@@ -107,10 +108,7 @@ def test_a_full_disk_stops_only_its_node_which_comes_back_when_there_is_room(
 def flip_a_bit(folder: Path) -> Path:
     """Change one bit of what is in use of the oldest segment of a journal; returns its path."""
     segment = min((folder / "wal").glob("*.seg"))
-    data = bytearray(segment.read_bytes())
-    middle = len(data.rstrip(b"\0")) // 2
-    data[middle] ^= 0x10
-    segment.write_bytes(data)
+    flip(segment)
     return segment
 
 

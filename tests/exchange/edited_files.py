@@ -1,10 +1,8 @@
-"""Changes a key of an exchange.toml, wherever it stands and whether it does, or a database."""
+"""Changes a key of an exchange.toml, wherever it stands and whether it does."""
 
 from __future__ import annotations
 
 import re
-import sqlite3
-from contextlib import closing
 from pathlib import Path
 
 from replicated_exchange.exchange.config.file import LISTS
@@ -38,12 +36,3 @@ def _is_meant(part: str, table: str, member: list[str]) -> bool:
         return part.startswith(f"[{table}]")
     identity = f'(?m)^{LISTS[table][1]} = "{member[0]}"'
     return part.startswith(f"[[{table}]]") and re.search(identity, part) is not None
-
-
-def ruin_table(path: Path, table: str) -> None:
-    """Overwrite the first page of a table or index."""
-    with closing(sqlite3.connect(path)) as database:
-        [(page,)] = database.execute("SELECT rootpage FROM sqlite_master WHERE name = ?", (table,))
-    with path.open("r+b") as file:
-        file.seek((page - 1) * 4_096)
-        file.write(b"\xff" * 4_096)

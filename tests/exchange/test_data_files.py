@@ -25,8 +25,8 @@ from typing import NamedTuple
 
 import pytest
 from click.testing import CliRunner
-from edited_files import ruin_table
 from release_lab import on_free_ports, unpacked
+from support.damaged_files import flip_at, ruin
 
 from replicated_exchange.cluster.storage.copying import describe_file
 from replicated_exchange.cluster.storage.segment import JournalError
@@ -91,12 +91,6 @@ def files_in(folder):
 def execute(path, *statements):
     with closing(sqlite3.connect(path)) as connection, connection:
         return [connection.execute(text).fetchall() for text in statements][-1]
-
-
-def flip(path, at):
-    content = bytearray(path.read_bytes())
-    content[at] ^= 0x21
-    path.write_bytes(content)
 
 
 def accept_changes(backup):
@@ -210,20 +204,20 @@ def empty(path):
 
 
 DAMAGE = {
-    "a page of the journal": (JOURNAL, lambda path: ruin_table(path, "events")),
+    "a page of the journal": (JOURNAL, lambda path: ruin(path, "events")),
     "an index of the journal": (JOURNAL, lose_a_row_of_an_index),
-    "a page of the candles": (CANDLES, lambda path: ruin_table(path, "trades")),
+    "a page of the candles": (CANDLES, lambda path: ruin(path, "trades")),
     "an empty journal": (JOURNAL, empty),
     "empty candles": (CANDLES, empty),
     "a price": (CANDLES, lambda path: execute(path, "UPDATE candles SET high = 1")),
     "a position": (CANDLES, lambda path: execute(path, "UPDATE position SET next_number = 2")),
-    "a FIX message": ("gateway-fix/CLIENT1.store", lambda path: flip(path, 5_000)),
-    "a FIX position": ("gateway-drop-copy/progress", lambda path: flip(path, 0)),
-    "an id": ("gateway-ouch-1/exchange-id", lambda path: flip(path, -1)),
+    "a FIX message": ("gateway-fix/CLIENT1.store", lambda path: flip_at(path, 5_000)),
+    "a FIX position": ("gateway-drop-copy/progress", lambda path: flip_at(path, 0)),
+    "an id": ("gateway-ouch-1/exchange-id", lambda path: flip_at(path, -1)),
     "a key": ("web-logins.key", lambda path: path.write_text("abc")),
-    "a vote": ("node-3/wal/voter", lambda path: flip(path, -1)),
-    "events": ("node-1/events/events-00000000000000000001.evt", lambda path: flip(path, 200)),
-    "messages": ("node-2/itch/itch-00000000000000000001.messages", lambda path: flip(path, 200)),
+    "a vote": ("node-3/wal/voter", lambda path: flip_at(path, -1)),
+    "events": ("node-1/events/events-00000000000000000001.evt", lambda path: flip_at(path, 200)),
+    "messages": ("node-2/itch/itch-00000000000000000001.messages", lambda path: flip_at(path, 200)),
 }
 
 
@@ -253,9 +247,9 @@ def test_verify_reads_ouch_sessions_as_far_as_they_are_saved(name, tmp_path):
     saved = SavedSession("FIRST", 77, 2, stream=streams[0], previous_stream=streams[1])
     SESSION_FORMAT.write(folder / "41.session", marshal.dumps(tuple(saved)))
     SESSION_FORMAT.write(folder / "positions", marshal.dumps({"A": (77, 80)}))
-    flip(folder / "41-2.messages", -1)
+    flip_at(folder / "41-2.messages", -1)
     assert f"{gateway}: intact, up to event 80" in typed("verify", gateway).text
-    flip(folder / name, 5)
+    flip_at(folder / name, 5)
     answer = typed("verify", gateway)
     assert not answer.is_ok
     assert "damaged. The gateway rebuilds it" in answer.text

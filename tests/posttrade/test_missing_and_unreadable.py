@@ -6,7 +6,7 @@ import shutil
 
 import pytest
 from running_store import SESSIONS
-from support.damaged_files import ruin
+from support.damaged_files import flip_at, ruin
 from support.embedded import new_embedded_exchange, started
 from test_damaged_databases import ALERTS, ALONE, HISTORY, STORE, until_repaired
 from test_posttrade_spare import FIRST, NODES, PAIR, SPARE, check_store
@@ -35,12 +35,6 @@ def remove(data, pattern):
     assert paths
     for path in paths:
         path.unlink()
-
-
-def flip(path, at):
-    data = bytearray(path.read_bytes())
-    data[at] ^= 1
-    path.write_bytes(data)
 
 
 async def damage(exchange):
@@ -141,7 +135,7 @@ def event_files(exchange):
 async def damage_everywhere(exchange, block_ends):
     """Return the numbers of the events that no node can read afterwards."""
     for path, size in block_ends:
-        flip(path, size - 20)
+        flip_at(path, size - 20)
     for name in NODES:  # they have recent events in memory
         await exchange.terminate(name)
     await exchange.start_only(*NODES)
@@ -215,12 +209,12 @@ async def test_status_warns_of_a_damaged_archive_until_that_day_passes(tmp_path)
         for each in (folder, copy):
             (each / name).chmod(0o600)
 
-        flip(copy / name, 30)
+        flip_at(copy / name, 30)
         assert (await exchange.command(*verify, str(copy))).returncode == 1
         assert await damage(exchange) == []
-        flip(copy / name, 30)
+        flip_at(copy / name, 30)
 
-        flip(folder / name, 30)
+        flip_at(folder / name, 30)
         done = await exchange.command(*verify)
         assert (done.returncode, "The archive is damaged" in done.stdout) == (1, True)
         await exchange.verb(*verify, copy)
@@ -229,7 +223,7 @@ async def test_status_warns_of_a_damaged_archive_until_that_day_passes(tmp_path)
         assert (name.name in warning, "The archive is damaged" in warning) == (True, True)
         assert [*unknown_files(exchange.config.data_dir)] == []
 
-        flip(folder / name, 30)
+        flip_at(folder / name, 30)
         await exchange.verb(*verify, folder)
         assert await damage(exchange) == []
 

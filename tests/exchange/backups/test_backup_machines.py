@@ -10,7 +10,7 @@ import shutil
 from contextlib import AsyncExitStack, suppress
 
 import pytest
-from edited_files import ruin_table
+from support.damaged_files import ruin
 from support.embedded import (
     EmbeddedExchange,
     new_embedded_exchange,
@@ -83,8 +83,8 @@ async def damage_and_repair(machines, backup):
     """Both processes start, because they read no old rows until somebody asks for them."""
     apart, data = machines.apart, machines.data
     await asyncio.gather(apart.terminate(WEB), apart.terminate(MARKET_DATA))
-    ruin_table(data / WEB / "events.db", "fills_by_symbol")
-    ruin_table(data / MARKET_DATA / file_name(apart.config.marketdata.feed_session), "trades")
+    ruin(data / WEB / "events.db", "fills_by_symbol")
+    ruin(data / MARKET_DATA / file_name(apart.config.marketdata.feed_session), "trades")
     await apart.start_only(WEB, MARKET_DATA)
 
     await machines.market_data("/trades/AAPL")

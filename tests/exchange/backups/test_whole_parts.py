@@ -1,6 +1,7 @@
 """A backup takes each part from a node that has all of it, or says what it lacks."""
 
 import pytest
+from support.damaged_files import flip_at
 from support.embedded import new_embedded_exchange, started
 
 from replicated_exchange.cluster.storage.damage import Damage, note_damage
@@ -13,14 +14,6 @@ from replicated_exchange.exchange.backups.node_copies import EVENT_PART, Node, N
 NODES = "node-1", "node-2", "node-3"
 DISK = RealDisk()
 embedded = pytest.mark.embedded
-
-
-def flip(path, at=50):
-    with path.open("r+b") as file:
-        file.seek(at)
-        byte = file.read(1)[0]
-        file.seek(at)
-        file.write(bytes([byte ^ 1]))
 
 
 @pytest.fixture
@@ -46,7 +39,7 @@ async def test_each_part_comes_from_a_node_that_has_it(tmp_path, notes, options)
         second, third = (name for name in NODES if name != f"node-{first}")
         damaged = {(f"node-{first}", "events"), (second, "events"), (third, "itch")}
         for name, part in damaged:
-            flip(min((exchange.config.data_dir / name / part).iterdir()))
+            flip_at(min((exchange.config.data_dir / name / part).iterdir()), 50)
         facts = await exchange.verb("backup", tmp_path / "b", *options, *key)
     assert (facts["damaged"], facts["left_out"]) == ([], {})
     assert notes
@@ -65,7 +58,7 @@ async def test_without_a_whole_copy_it_says_what_it_lacks(tmp_path, notes, part,
     async with started(exchange := new_embedded_exchange(tmp_path / "x"), *NODES):
         await exchange.verb("cluster", "snapshot")
         for name in NODES:
-            flip(min((exchange.config.data_dir / name / part).iterdir()))
+            flip_at(min((exchange.config.data_dir / name / part).iterdir()), 50)
         assert lack in await exchange.refusal("backup", backup)
     assert notes == {(name, part) for name in NODES}
     assert list(read_manifest(backup).left_out) == [f"node/{part}"]
@@ -83,7 +76,7 @@ async def test_a_damaged_snapshot_is_taken_from_another_node(tmp_path, notes, mo
         index = await take(config, node)
         if not spoiled:
             spoiled.append(node)
-            flip(max(config.data_dir.glob(f"node-{node}/snapshots/*.snapshot")), 200)
+            flip_at(max(config.data_dir.glob(f"node-{node}/snapshots/*.snapshot")), 200)
         return index
 
     monkeypatch.setattr(make, "_take_snapshot", take_and_spoil)
@@ -98,7 +91,7 @@ async def test_the_node_repairs_what_a_backup_of_it_alone_has_found(tmp_path):
     async with started(exchange := new_embedded_exchange(tmp_path / "x"), *NODES):
         await exchange.verb("cluster", "snapshot")
         folder = exchange.config.data_dir / "node-1"
-        flip(min((folder / "events").iterdir()))
+        flip_at(min((folder / "events").iterdir()), 50)
         refusal = await exchange.refusal("backup", tmp_path / "b", "--node", 1)
         assert ("DAMAGED" in refusal, "lacks the events" in refusal) == (True, True)
         await exchange.until(lambda: not (folder / "damage-events").exists(), "it is repaired")
@@ -146,7 +139,7 @@ def test_a_note_shows_that_the_first_events_were_not_deleted_by_the_retention(tm
 
 def test_the_longest_intact_end_is_taken_and_each_node_gets_its_note(tmp_path):
     nodes = node_with(tmp_path, 1, 1), node_with(tmp_path, 2, 1)
-    flip(nodes[0].folder / "events" / EVENT_PART.files.name(4))
+    flip_at(nodes[0].folder / "events" / EVENT_PART.files.name(4), 50)
     (nodes[1].folder / "events" / EVENT_PART.files.name(3)).unlink()
     copies = NodeCopies(nodes, SEGMENT_BYTES)
     found = copies.best(EVENT_PART, 6, lambda _: True)
