@@ -105,14 +105,7 @@ def test_a_full_disk_stops_only_its_node_which_comes_back_when_there_is_room(
         run_story(exchange, story)
 
 
-def flip_a_bit(folder: Path) -> Path:
-    """Change one bit of what is in use of the oldest segment of a journal; returns its path."""
-    segment = min((folder / "wal").glob("*.seg"))
-    flip(segment)
-    return segment
-
-
-def test_a_damaged_journal_stops_its_node_and_the_advice_that_it_gives_is_good(
+def test_a_node_with_a_damaged_journal_keeps_it_aside_and_repairs_itself(
     run_story: RunStory, tmp_path: Path
 ) -> None:
     exchange = exchange_with_disks(tmp_path, SMALL_SEGMENTS)
@@ -127,14 +120,17 @@ def test_a_damaged_journal_stops_its_node_and_the_advice_that_it_gives_is_good(
                 60.0,
             )
             await killed(drill, victim)
-            segment = flip_a_bit(folder)
-            await exchange.spawn(name(victim))
-            assert await exchange.ended(name(victim)) == EXIT_BUG
-            assert f"{segment} at byte " in log_of(exchange, victim)
-            assert f"exchange recovery set-aside {folder}" in log_of(exchange, victim)
-            await drill.more_reports(100)
-            shutil.move(folder, tmp_path / f"damaged-{victim}")
+            segment = min((folder / "wal").glob("*.seg"))
+            damaged = flip(segment)
             await exchange.restart(name(victim))
+            await wait_for(
+                lambda node=victim: "the damaged journal is repaired" in log_of(exchange, node),
+                f"node {victim} has repaired its journal",
+                60.0,
+            )
+            assert f"{segment} at byte " in log_of(exchange, victim)
+            assert damaged in [path.read_bytes() for path in folder.glob("damaged/*/*.seg")]
+            await drill.more_reports(100)
             await exchange.wait_until_whole()
 
     run_story(exchange, story)
