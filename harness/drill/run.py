@@ -141,9 +141,10 @@ class ClusterDrill:
             await wait_at_most(self.stop, _CALM_S)
             for fault in faults:
                 gateway = await self._serving_gateway()
+                sessions = await connected_sessions(self._config, "fix")
+                # The last wait before the fault, because an election may start during any other.
                 if not await until(self._observer.is_whole, EFFECT_S) or self.stop.is_set():
                     break
-                sessions = await connected_sessions(self._config, "fix")
                 result.incidents.append(await self._faults.cause(fault, control, gateway))
                 self._tell(result.incidents[-1].sentence())
                 if fault in _DISCONNECTING:

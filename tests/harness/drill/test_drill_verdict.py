@@ -10,6 +10,7 @@ from drill_lab import new_exchange, running, typed
 
 from replicated_exchange.harness.drill import faults, run
 from replicated_exchange.harness.drill.control import LocalControl
+from replicated_exchange.harness.drill.observer import ClusterObserver
 from replicated_exchange.harness.drill.page import page_of
 from replicated_exchange.harness.trading.ledger import Ledger
 from replicated_exchange.marketdata.receiver import Arbitrator
@@ -67,6 +68,20 @@ def plant(monkeypatch, exec_type, copies):
 def test_an_honest_exchange_passes(config):
     result = drilled(config, ["kill"])
     assert result.verdict() == "PASSED: nothing was lost or doubled in 1 fault"
+
+
+def test_a_moment_without_a_leader_only_delays_the_fault(config, monkeypatch):
+    observer, ask = ClusterObserver(config), run.connected_sessions
+
+    async def without_a_leader_afterwards(*arguments):
+        sessions = await ask(*arguments)
+        for status in observer.statuses.values():
+            status["ready"] = False  # until the next poll
+        return sessions
+
+    monkeypatch.setattr(run, "ClusterObserver", lambda _: observer)
+    monkeypatch.setattr(run, "connected_sessions", without_a_leader_afterwards)
+    assert drilled(config, ["kill"]).verdict() == "PASSED: nothing was lost or doubled in 1 fault"
 
 
 def test_a_dropped_acknowledgement(config, monkeypatch):
