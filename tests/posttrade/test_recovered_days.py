@@ -159,7 +159,7 @@ async def is_recovered(folder, keys, new, loses_the_database=lambda: None):
         loses_the_database()
 
         begun_s = system.monotonic()
-        words = "--archive", folder / "archive", "--time", "latest", "--yes"
+        words = "--archive", folder / "archive", "--time", "latest", "--take-over", "--yes"
         facts = await operator.types("restore", folder / "backup", *words)
         restore_s = system.monotonic() - begun_s
         assert (facts["event_seq"], facts["recovery"]["lost_events"]) == (end, 0)
