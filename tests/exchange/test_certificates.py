@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 from click.testing import CliRunner, Result
-from edited_files import set_key
+from support.edited_files import set_key
 
 from replicated_exchange.cluster.server.tls import TlsError
 from replicated_exchange.exchange.cli import cli

@@ -20,7 +20,7 @@ from unittest.mock import Mock
 import click
 import pytest
 from click.testing import CliRunner
-from edited_files import set_key
+from support.edited_files import set_key
 from support.embedded import embedded_exchange
 from support.replayed_snapshots import make_snapshot
 

@@ -6,7 +6,7 @@ import tomllib
 from pathlib import Path
 
 import pytest
-from edited_files import set_key
+from support.edited_files import set_key
 
 from replicated_exchange.exchange.cli import main
 from replicated_exchange.exchange.config.exposure import Unsafe, check_exposure, findings

@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
-from edited_files import set_key
+from support.edited_files import set_key
 from support.embedded import (
     CALM,
     EmbeddedExchange,

@@ -7,8 +7,8 @@ from contextlib import asynccontextmanager
 from itertools import count
 
 import pytest
-from edited_files import set_key
 from support.drop_copy_reader import READER
+from support.edited_files import set_key
 from support.embedded import (
     embedded_exchange,
     new_embedded_exchange,

@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from edited_files import set_key
+from support.edited_files import set_key
 from support.embedded import EmbeddedExchange, embedded_exchange
 
 from replicated_exchange.clients.fix_client import FixClient

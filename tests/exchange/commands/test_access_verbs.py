@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 from click.testing import CliRunner, Result
-from edited_files import set_key
+from support.edited_files import set_key
 
 from replicated_exchange.cluster.tools import admin
 from replicated_exchange.exchange.cli import cli

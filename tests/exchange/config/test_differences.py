@@ -6,7 +6,7 @@ import dataclasses
 from pathlib import Path
 
 import pytest
-from edited_files import set_key
+from support.edited_files import set_key
 from support.embedded import (
     EmbeddedExchange,
     embedded_exchange,

@@ -12,7 +12,7 @@ from unittest.mock import Mock
 
 import pytest
 from click.testing import CliRunner
-from edited_files import set_key
+from support.edited_files import set_key
 
 from replicated_exchange.embedded.ports import free_base_port
 from replicated_exchange.exchange.cli import cli

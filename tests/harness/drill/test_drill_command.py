@@ -15,7 +15,7 @@ from pathlib import Path
 
 import pytest
 from drill_lab import PROGRAM, facts_of, new_exchange, running, typed
-from edited_files import set_key
+from support.edited_files import set_key
 
 from replicated_exchange.clients.fix_client import FixClient, new_order_single
 from replicated_exchange.exchange.config.file import load
