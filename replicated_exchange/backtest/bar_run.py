@@ -2,102 +2,48 @@
 
 from __future__ import annotations
 
-from bisect import bisect_left
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from datetime import date, datetime, tzinfo
 from heapq import merge
 from itertools import groupby
-from operator import attrgetter, itemgetter
+from operator import itemgetter
 from typing import Any, Final
 
 from replicated_exchange.backtest.bar_book import BarBook
 from replicated_exchange.backtest.bar_market import BarMarket
 from replicated_exchange.backtest.bar_result import BarRecorder
 from replicated_exchange.backtest.desk import BARS_KEPT, Desk
+from replicated_exchange.backtest.played import Played
 from replicated_exchange.backtest.strategy import Strategy
-from replicated_exchange.backtest.views import Timeline, bar_view, moment_of, ns_of
-from replicated_exchange.bars.series import DAY_S, Bar, Series
+from replicated_exchange.backtest.views import bar_view
+from replicated_exchange.bars.series import DAY_S, Bar
 from replicated_exchange.market.messages import Quote, Trade
-from replicated_exchange.oms.calendar import Calendar
 
-When = date | datetime | str | None
 _END: Final = -1
 """The step with which a bar ends. Steps 0 to 3 are its turning points."""
-_NEW_YORK: Final = ("America/New_York", "US/Eastern")
 _PROGRESS_STEPS: Final = 5_000
-_start_of: Final = attrgetter("start_ns")
 
 
-class Played:
-    """The bars from `start` to `end`, as `places` in each series. Raises ValueError."""
-
-    def __init__(self, series: Mapping[str, Series], start: When, end: When) -> None:
-        self.series, first = series, next(iter(series.values()))
-        for each in series.values():
-            if each.length_s != first.length_s:
-                raise ValueError(
-                    f"the bars of {first.symbol} last {first.length_s:,} s, and those of "
-                    f"{each.symbol} {each.length_s:,} s: give bars of one length"
-                )
-        self.length_s, zone = first.length_s, first.zone
-        bounds = (
-            _bound("start", start, zone, 0) if start else -(2**63),
-            _bound("end", end, zone, 1) if end else 2**63,
-        )
-        self.places = {
-            symbol: range(*(bisect_left(each, x, key=_start_of) for x in bounds))
-            for symbol, each in series.items()
-        }
-        edges = [series[x][at[i]] for x, at in self.places.items() if at for i in (0, -1)]
-        if not edges:
-            days = (f"{moment_of(first[i].start_ns, zone):%Y-%m-%d}" for i in (0, -1))
-            raise ValueError(
-                f"no bar lies between the start and the end: choose them within the bars of "
-                f"{first.symbol}, {' to '.join(days)}"
-            )
-        start_ns, end_ns = min(x.start_ns for x in edges), max(x.end_ns for x in edges)
-        self.timeline = Timeline(moment_of(start_ns, zone))
-        self.start_ns, self.end_ns = (x + self.timeline.shift_ns for x in (start_ns, end_ns))
-
-    def regular_hours(self, time_ns: int) -> tuple[int, int] | None:
-        """The times of a day's auctions, if its bars may include the extended hours of the US."""
-        timeline = self.timeline
-        if self.length_s >= DAY_S or str(timeline.zone) not in _NEW_YORK:
-            return None
-        opening = timeline.moment(time_ns).replace(hour=9, minute=30, second=0, microsecond=0)
-        return timeline.time_ns(opening), timeline.time_ns(opening.replace(hour=16, minute=0))
-
-    def steps(self) -> Iterator[tuple[int, int, str, Bar, int]]:
-        """Time on the floor, step, symbol, bar, and the start of the following bar."""
-        return merge(*map(self._steps_of, self.series), key=itemgetter(0, 1))
-
-    def _steps_of(self, symbol: str) -> Iterator[tuple[int, int, str, Bar, int]]:
-        series, shift_ns, places = self.series[symbol], self.timeline.shift_ns, self.places[symbol]
-        bars = map(series.__getitem__, places)
-        bar = next(bars, None)
-        while bar is not None:
-            later = next(bars, None)
-            next_ns = later.start_ns + shift_ns if later else 2**63
-            start_ns, quarter_ns = bar.start_ns + shift_ns, (bar.end_ns - bar.start_ns) // 4
-            for step in range(4):
-                yield start_ns + step * quarter_ns, step, symbol, bar, next_ns
-            yield bar.end_ns + shift_ns, _END, symbol, bar, next_ns
-            bar = later
+def _steps(played: Played) -> Iterator[tuple[int, int, str, Bar, int]]:
+    """Time on the floor, step, symbol, bar, and the start of the following bar."""
+    return merge(*(_steps_of(played, x) for x in played.series), key=itemgetter(0, 1))
 
 
-def _bound(name: str, when: When, zone: tzinfo, days_later: int) -> int:
-    """A date as the end includes that day."""
-    try:
-        if isinstance(when, str):
-            when = (date if len(when) <= len("2020-01-31") else datetime).fromisoformat(when)
-        if not isinstance(when, datetime):
-            return Calendar(zone).bounds(int(f"{when:%Y%m%d}"))[days_later]
-        return ns_of(when if when.tzinfo else when.replace(tzinfo=zone))
-    except TypeError, ValueError, OverflowError:
-        raise ValueError(
-            f"the {name} of the bars is {when!r}: give a date, such as 2020-01-31 or "
-            "2020-01-31T10:00"
-        ) from None
+def _steps_of(played: Played, symbol: str) -> Iterator[tuple[int, int, str, Bar, int]]:
+    series, shift_ns, places = (
+        played.series[symbol],
+        played.timeline.shift_ns,
+        played.places[symbol],
+    )
+    bars = map(series.__getitem__, places)
+    bar = next(bars, None)
+    while bar is not None:
+        later = next(bars, None)
+        next_ns = later.start_ns + shift_ns if later else 2**63
+        start_ns, quarter_ns = bar.start_ns + shift_ns, (bar.end_ns - bar.start_ns) // 4
+        for step in range(4):
+            yield start_ns + step * quarter_ns, step, symbol, bar, next_ns
+        yield bar.end_ns + shift_ns, _END, symbol, bar, next_ns
+        bar = later
 
 
 class BarDesk(Desk):
@@ -143,7 +89,7 @@ class BarRun:
 
     def run(self, on_progress: Callable[[float], None] | None) -> None:
         played, market, books = self._played, self._market, self._market.books
-        for number, ((now_ns, step), rows) in enumerate(groupby(played.steps(), itemgetter(0, 1))):
+        for number, ((now_ns, step), rows) in enumerate(groupby(_steps(played), itemgetter(0, 1))):
             market.floor.now_ns = now_ns
             if step == 0:
                 self._open([(books[symbol], bar) for _, _, symbol, bar, _ in rows])

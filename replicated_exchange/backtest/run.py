@@ -13,9 +13,10 @@ from zoneinfo import ZoneInfo
 from replicated_exchange.arguments import UNIT, price_units
 from replicated_exchange.backtest.bar_market import BarMarket, bar_instruments
 from replicated_exchange.backtest.bar_result import BarRecorder
-from replicated_exchange.backtest.bar_run import BarDesk, BarRun, Played, When
+from replicated_exchange.backtest.bar_run import BarDesk, BarRun
 from replicated_exchange.backtest.desk import ACCOUNT, Desk, StrategyError
 from replicated_exchange.backtest.market import BacktestMarket
+from replicated_exchange.backtest.played import Played, When
 from replicated_exchange.backtest.recorded import RecordedFlow
 from replicated_exchange.backtest.recorded_market import RecordedMarket, unpriced_instruments
 from replicated_exchange.backtest.result import Recorder, Result
