@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 from itertools import zip_longest
 from typing import Final
 
+from replicated_exchange.bars.caveats import Caveat
 from replicated_exchange.bars.cells import is_time
 from replicated_exchange.bars.tables import Row, Table
 
@@ -35,7 +36,10 @@ _WITH_SYMBOL: Final = (
 )
 """Two levels of a header in one: Close_AAPL, AAPL.Close, ('Close', 'AAPL')."""
 _LONGEST_HEADING: Final = 60
-_TICKS: Final = "MetaTrader's tick volume counts quotes, not shares, and is not used."
+_TICKS: Final = (
+    "MetaTrader's tick volume counts quotes, not shares, and is not used. To use it as shares, "
+    "name its column Volume."
+)
 
 
 @dataclass
@@ -49,7 +53,8 @@ class Layout:
     time: int
     clock: int | None
     symbol: int | None
-    notes: list[str] = field(default_factory=list)
+    caveats: list[Caveat] = field(default_factory=list)
+    """They concern all rows, whose number is not yet known."""
 
     @property
     def is_utc(self) -> bool:
@@ -163,8 +168,10 @@ def _layout(
     clocks = [at for at in named if at != time and _is_clock(cells.get(at, ""))]
     clock = clocks[0] if clocks and ":" not in cells.get(time, "") else None
     of_symbol = _find(headings, ["symbol", "ticker", "tic"]) if "" in values else None
-    notes = [_TICKS] if {"tickvol", "tickvolume"} & {*headings} else []
-    return Layout(first_row, headings, values, time, clock, of_symbol, notes)
+    caveats = (
+        [Caveat("tick_volume", "", 0, _TICKS)] if {"tickvol", "tickvolume"} & {*headings} else []
+    )
+    return Layout(first_row, headings, values, time, clock, of_symbol, caveats)
 
 
 def _is_clock(cell: str) -> bool:
@@ -177,7 +184,9 @@ def _without_header(table: Table, rows: list[list[str]]) -> Layout:
     names = ["date", *["time"] * (":" in first[1]), *PRICES, *["tick volume"] * is_metatrader]
     header = [*names, "volume", *[""] * len(first)][: len(first)]
     layout = _layout(table, 1, header, [""] * len(header), rows, 0)
-    layout.notes.append(
-        f"The file has no header. Its columns are read as {', '.join(filter(None, header))}."
+    text = (
+        f"The file has no header. Its columns are read as {', '.join(filter(None, header))}. If "
+        "that is wrong, add a header."
     )
+    layout.caveats.append(Caveat("no_header", "", 0, text))
     return layout

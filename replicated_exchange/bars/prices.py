@@ -38,11 +38,15 @@ def check_numbers(records: Records) -> None:
                     )
                 records[name][at] = 0
     empty = [at for at, close in enumerate(records["close"]) if not close]
-    records.leave_out(empty, "rows without a closing price")
+    records.leave_out("rows_without_close", empty, "rows without a closing price")
     if not any(records.columns.get("adjusted", ())):
         records.columns.pop("adjusted", None)
     if not any(records.columns.setdefault("volume", array("d", [0]) * len(records))):
-        records.notes.append("The bars have no volume, so the depth of the market is assumed.")
+        records.note(
+            "no_volumes",
+            "The bars have no volume, so the depth of the market is assumed. For a realistic "
+            "depth, add a column Volume.",
+        )
 
 
 def repair_ranges(records: Records) -> None:
@@ -76,9 +80,18 @@ def repair_ranges(records: Records) -> None:
             "the open or close is outside the high and low, here and in most rows: check the order "
             "of the columns, and that all four prices are adjusted alike",
         )
-    records.note(incomplete, "A missing open, high or low is taken from the other prices")
-    records.note(widened, "The high or low is extended to include the open and close")
-    records.note(wide, f"A high is over {_WIDE_BAR} times its low, which may be an error")
+    records.note_rows(
+        "filled_prices", incomplete, "A missing open, high or low is taken from the other prices"
+    )
+    records.note_rows(
+        "widened_ranges", widened, "The high or low is extended to include the open and close"
+    )
+    records.note_rows(
+        "wide_bars",
+        wide,
+        f"A high is over {_WIDE_BAR} times its low, which may be an error",
+        "If it is one, correct or remove the row.",
+    )
 
 
 def in_units(records: Records) -> list[Iterator[int]]:
@@ -97,13 +110,14 @@ def in_units(records: Records) -> list[Iterator[int]]:
         )
     if power:
         verb, opposite = ("multiplied", "divided") if power > 0 else ("divided", "multiplied")
-        records.notes.append(
+        records.note(
+            "scaled_prices",
             f"Prices are {verb} and volumes {opposite} by {10 ** abs(power):,}, to fit the "
-            "exchange's range of prices."
+            "exchange's range of prices.",
         )
     units = scale * UNIT
     if lowest * units < _EXACT_ENOUGH and _is_rounded(records, units):
-        records.notes.append("Prices are rounded to 0.0001.")
+        records.note("rounded_prices", "Prices are rounded to 0.0001.")
     volumes = (round(min(each / scale, _LARGEST)) or int(each > 0) for each in records["volume"])
     return [*((round(each * units) for each in records[name]) for name in PRICES), volumes]
 

@@ -71,7 +71,7 @@ def read_bars(
         if isinstance(bars, Records):
             bars = _series(symbol, bars, zone, given, used)
         elif bars.symbol != symbol:
-            bars = Series(symbol, bars.zone, bars.length_s, bars, bars.notes)
+            bars = Series(symbol, bars.zone, bars.length_s, bars, bars.caveats)
         result[symbol] = bars
     for split in given:
         if split not in used:
@@ -223,4 +223,4 @@ def _series(
     used |= adjust(records, symbol, times.days, splits)
     spans = ((each * 10**9 for each in column) for column in (times.starts_s, times.ends_s))
     bars = map(Bar, *spans, *prices.in_units(records), strict=False)
-    return Series(symbol, times.zone, times.length_s, bars, records.notes)
+    return Series(symbol, times.zone, times.length_s, bars, records.caveats)

@@ -10,6 +10,7 @@ from itertools import chain, islice
 from operator import itemgetter
 from typing import Final
 
+from replicated_exchange.bars.caveats import Caveat
 from replicated_exchange.bars.cells import MISSING, NO_OFFSET, CellError, Cells, WrongGuess
 from replicated_exchange.bars.layout import Layout, layout_of
 from replicated_exchange.bars.series import BarsError
@@ -26,7 +27,7 @@ class Records:
 
     def __init__(self, table: Table, layout: Layout, columns: dict[str, array[float]]) -> None:
         self.table, self.layout, self.columns = table, layout, columns
-        self.notes = list(layout.notes)
+        self.caveats = [each._replace(cases=len(self)) for each in layout.caveats]
 
     def __len__(self) -> int:
         return len(self["line"])
@@ -40,23 +41,32 @@ class Records:
     def error(self, at: int, cause: str) -> BarsError:
         return self.table.error(cause, self["line"][at])
 
-    def note(self, rows: Sequence[int], sentence: str) -> None:
-        """Add a note that applies to these rows, if there are any."""
+    def note(
+        self, kind: str, text: str, cases: int | None = None, *, is_warning: bool = False
+    ) -> None:
+        """Add a caveat. Without `cases`, it concerns all bars."""
+        self.caveats.append(Caveat(kind, "", cases or len(self), text, is_warning))
+
+    def note_rows(
+        self, kind: str, rows: Sequence[int], fact: str, remedy: str = "", is_warning: bool = False
+    ) -> None:
+        """Add a caveat that applies to these rows, if there are any."""
         if rows:
             more = f" and {len(rows) - 1:,} more" if len(rows) > 1 else ""
-            self.notes.append(f"{sentence} ({self.place(rows[0])}{more}).")
+            text = f"{fact} ({self.place(rows[0])}{more}). {remedy}".rstrip()
+            self.note(kind, text, len(rows), is_warning=is_warning)
 
     def select(self, rows: Sequence[int]) -> None:
         for name, column in self.columns.items():
             self.columns[name] = array("d", map(column.__getitem__, rows))
 
-    def leave_out(self, rows: Sequence[int], what: str) -> None:
+    def leave_out(self, kind: str, rows: Sequence[int], what: str) -> None:
         if len(rows) == len(self):
             raise self.error(
                 0, f"there are only {what}: check the symbol and dates of the download"
             )
         if rows:
-            self.note(rows, f"{what.capitalize()} are left out")
+            self.note_rows(kind, rows, f"{what.capitalize()} are left out")
             unwanted = set(rows)
             self.select(array("q", (at for at in range(len(self)) if at not in unwanted)))
 
@@ -160,7 +170,11 @@ def _settle_doubts(table: Table, layout: Layout, cells: Cells) -> None:
                 'read_bars(..., dates="day-first"))',
                 line,
             )
-        layout.notes.append(f"{cell} is read with the month first, as Nasdaq writes it.")
+        text = (
+            f"{cell} is read with the month first, as Nasdaq writes it. If that is wrong, add "
+            '--bars-dates day-first (in Python: dates="day-first").'
+        )
+        layout.caveats.append(Caveat("assumed_dates", "", 0, text))
     if cells.mark.doubt:
         line, cell = cells.mark.doubt
         is_plain = "." in cell and (table.delimiter == "," or "tickvol" in layout.headings)
@@ -171,4 +185,8 @@ def _settle_doubts(table: Table, layout: Layout, cells: Cells) -> None:
                 line,
             )
         if not is_plain:
-            layout.notes.append(f"The comma in {cell} is read as a thousands separator.")
+            text = (
+                f"The comma in {cell} is read as a thousands separator. If it marks decimals, "
+                f"write {cell}0."
+            )
+            layout.caveats.append(Caveat("assumed_separator", "", 0, text))

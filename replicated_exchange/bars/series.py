@@ -7,6 +7,8 @@ from collections.abc import Iterable, Iterator
 from datetime import tzinfo
 from typing import Final, NamedTuple
 
+from replicated_exchange.bars.caveats import Caveat
+
 DAY_S: Final = 86_400
 
 
@@ -30,7 +32,7 @@ class Bar(NamedTuple):
 class Series:
     """Bars that do not overlap, the oldest first, adjusted for splits. It is never empty.
 
-    `length_s` is the usual length of a bar, and DAY_S for daily bars. `notes` are sentences about
+    `length_s` is the usual length of a bar, and DAY_S for daily bars. `caveats` state
     everything that the reader has assumed, adjusted or left out. A bar takes 56 bytes.
     """
 
@@ -40,13 +42,14 @@ class Series:
         zone: tzinfo,
         length_s: int,
         bars: Iterable[Bar],
-        notes: Iterable[str] = (),
+        caveats: Iterable[Caveat] = (),
     ) -> None:
         self.symbol, self.zone, self.length_s = symbol, zone, length_s
         self._values = array("q")
         for bar in bars:
             self._values.extend(bar)
-        self.notes = list(notes)
+        self.caveats = [each._replace(symbol=symbol) for each in caveats]
+        self.notes = [each.text for each in self.caveats]
 
     def __len__(self) -> int:
         return len(self._values) // len(Bar._fields)

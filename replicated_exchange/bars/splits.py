@@ -80,9 +80,15 @@ def adjust(records: Records, symbol: str, days: Sequence[int], given: list[Split
         if _is_nearer(jump, ratio) or (0 < abs(log(ratio)) < _SMALL and not is_adjusted):
             of_prices[at] = of_volumes[at] = ratio
             jump /= ratio
-            records.notes.append(f"Bars before {day} are adjusted for a split of {_text(ratio)}.")
+            records.note(
+                "adjusted_split",
+                f"Bars before {day} are adjusted for a split of {_text(ratio)}.",
+                at,
+            )
         elif stated and ratio != 1:
-            records.notes.append(f"The prices show no split on {day}, so it is not applied.")
+            records.note(
+                "unused_split", f"The prices show no split on {day}, so it is not applied.", 1
+            )
         if (
             factors
             and at not in of_prices
@@ -95,7 +101,11 @@ def adjust(records: Records, symbol: str, days: Sequence[int], given: list[Split
                 is_raw = usual * after > 0 and _is_nearer(after / usual, step)
             if is_raw:
                 of_volumes[at] = step
-                records.notes.append(f"Volumes before {day} are adjusted for that day's split.")
+                records.note(
+                    "adjusted_volumes",
+                    f"Volumes before {day} are adjusted for that day's split.",
+                    at,
+                )
         if are_all_real or (stated and ratio == 1) or not _is_suspect(jump, is_adjusted):
             continue
         if (
@@ -104,7 +114,12 @@ def adjust(records: Records, symbol: str, days: Sequence[int], given: list[Split
         ):
             raise _refusal(records, at, f"{symbol}:{day}")
         real.append(at)
-    records.note(real, "A jump of the size of a split is taken as real, because of its high volume")
+    records.note_rows(
+        "assumed_move",
+        real,
+        "A jump of the size of a split is taken as real, because of its high volume",
+        "If it is a split, give its ratio with --split DATE=NEW:OLD (in Python: splits).",
+    )
     _multiply_before(records, PRICES, {at: 1 / ratio for at, ratio in of_prices.items()})
     _multiply_before(records, ["volume"], of_volumes)
     return used
@@ -120,7 +135,9 @@ def _apply_adjusted_close(records: Records) -> Sequence[float]:
         )
     factors = array("d", map(truediv, adjusted, records["close"], strict=False))
     if adjusted != records["close"]:
-        records.notes.append("All four prices follow the adjusted close, which includes dividends.")
+        records.note(
+            "adjusted_close", "All four prices follow the adjusted close, which includes dividends."
+        )
         for name in PRICES:
             records.columns[name] = array("d", map(mul, records[name], factors, strict=False))
     return factors

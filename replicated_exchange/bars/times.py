@@ -51,7 +51,7 @@ def date_of(day: int) -> date:
 def times_of(records: Records, zone: tzinfo | None) -> Times:
     """Also sorts the records, and removes repeated ones. Raises BarsError."""
     early = [at for at, clock_s in enumerate(records["clock_s"]) if clock_s < DAY_S]
-    records.leave_out(early, "bars before 1970-01-02")
+    records.leave_out("early_rows", early, "bars before 1970-01-02")
     stamps = _sort(records)
     gaps = Counter(b - a for a, b in pairwise(stamps) if b - a <= _LONGEST_INTRADAY_S)
     if 4 * gaps.total() < len(stamps):
@@ -75,7 +75,7 @@ def _sort(records: Records) -> array[int]:
         records.select(range(len(stamps))[::-1])
     else:
         late = [at for at, (a, b) in enumerate(pairwise(stamps), 1) if b < a]
-        records.note(late, "Rows that are out of order are sorted")
+        records.note_rows("sorted_rows", late, "Rows that are out of order are sorted")
         records.select(sorted(range(len(stamps)), key=stamps.__getitem__))
     repeated = [at for at, (a, b) in enumerate(pairwise(_stamps(records)), 1) if a == b]
     for at in repeated:
@@ -85,7 +85,7 @@ def _sort(records: Records) -> array[int]:
                 f"{records.place(at - 1)} has the same time, but other prices: keep one bar for "
                 "each time. Several instruments need a column Symbol, and ticks are not bars",
             )
-    records.leave_out(repeated, "repeated rows")
+    records.leave_out("repeated_rows", repeated, "repeated rows")
     return _stamps(records)
 
 
@@ -97,10 +97,15 @@ def _zone_of(records: Records, stamps: Sequence[int]) -> tzinfo:
         for zone in map(ZoneInfo, _ZONES):
             if all(_offset_s(at // _QUARTER_S, zone) == offset_s for at, offset_s in samples):
                 if zone.key != _ZONES[0]:
-                    records.notes.append(f"The market's zone is taken as {zone}, by the offsets.")
+                    _note_zone(records, f"The market's zone is taken as {zone}, by the offsets.")
                 return zone
-        records.notes.append(f"The market's zone is taken as {_ZONES[0]}, despite the offsets.")
+        _note_zone(records, f"The market's zone is taken as {_ZONES[0]}, despite the offsets.")
     return ZoneInfo(_ZONES[0])
+
+
+def _note_zone(records: Records, fact: str) -> None:
+    remedy = "If that is wrong, give the zone with --bars-time-zone (in Python: time_zone)."
+    records.note("assumed_zone", f"{fact} {remedy}")
 
 
 @lru_cache(maxsize=128)
@@ -137,9 +142,13 @@ def _daily(records: Records, stamps: Sequence[int], zone: tzinfo | None) -> Time
     gap = median_low(b - a for a, b in pairwise(days)) if len(days) > 2 else 1
     length = next((days for gaps, days in _PERIODS.items() if gap in gaps), gap)
     if length > _QUIET_DAYS:
-        records.notes.append(f"Each bar covers about {length} days, and trades only on its date.")
+        records.note(
+            "long_bars", f"Each bar covers about {length} days, and trades only on its date."
+        )
     elif length > 1:
-        records.notes.append(f"The bars are usually {gap} days apart, but each counts as one day.")
+        records.note(
+            "sparse_bars", f"The bars are usually {gap} days apart, but each counts as one day."
+        )
         length = 1
     starts_s, ends_s = (
         array("q", (_time_s(day * DAY_S + at_s, zone) for day in days))
@@ -161,7 +170,7 @@ def _days_of_times(records: Records, stamps: Sequence[int], zone: tzinfo | None)
         return sum(date_of(day).weekday() > 4 for day in days) + repeated * len(days)
 
     if 4 * oddities(following) < oddities(written) and 6 in (date_of(d).weekday() for d in written):
-        records.notes.append("A daily bar that starts late in a day counts for the next date.")
+        records.note("next_date", "A daily bar that starts late in a day counts for the next date.")
         return following
     return written
 
@@ -174,7 +183,7 @@ def _intraday(records: Records, stamps: array[int], zone: tzinfo | None, length_
             offsets_s.index(NO_OFFSET), "the time has no UTC offset, but others have one: add it"
         )
     if is_local and not zone:
-        records.notes.append(f"The times have no zone, and are read as {_ZONES[0]}.")
+        _note_zone(records, f"The times have no zone, and are read as {_ZONES[0]}.")
     zone = zone or _zone_of(records, stamps)
     times_s = array("q", (_time_s(each, zone) for each in stamps)) if is_local else stamps
     clocks_s = array("q", (_clock_s(each, zone) for each in times_s))
@@ -186,9 +195,10 @@ def _intraday(records: Records, stamps: array[int], zone: tzinfo | None, length_
         )
     are_ends = records.layout.has_end_times
     if are_ends is None and (are_ends := _look_like_ends(clocks_s, length_s)):
-        records.notes.append(
+        records.note(
+            "assumed_ends",
             "The times are read as the ends of the bars, because days start one bar after a full "
-            "or half hour and end on one. If they are starts, name their column Start."
+            "or half hour and end on one. If they are starts, name their column Start.",
         )
     days = array("q", ((each - bool(are_ends)) // DAY_S for each in clocks_s))
     if are_ends:
