@@ -7,7 +7,8 @@ from typing import NamedTuple
 
 class Caveat(NamedTuple):
     kind: str
-    """A stable name for programs, such as "scaled_prices". docs/use/backtest.md lists all."""
+    """A stable name for programs, such as "scaled_prices". docs/use/backtest.md and
+    docs/use/bar-files.md list all."""
     symbol: str
     """The instrument, or "" if the caveat concerns the whole run."""
     cases: int

@@ -1,4 +1,4 @@
-"""Reads bars from files and DataFrames. See docs/use/backtest.md."""
+"""Reads bars from files and DataFrames. See docs/use/bar-files.md."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Files and DataFrames of bars (docs/use/backtest.md, "Files of bars"). All rows are invented."""
+"""Files and DataFrames of bars (docs/use/bar-files.md). All rows are invented."""
 
 import bz2
 import gzip
