@@ -9,20 +9,25 @@ from types import ModuleType
 
 from replicated_exchange.backtest.orders import Order
 from replicated_exchange.backtest.result import Result
+from replicated_exchange.backtest.round_trips import RoundTrip, TradeStatistics
 from replicated_exchange.backtest.run import Settings, StrategyError, backtest
 from replicated_exchange.backtest.strategy import Strategy
 from replicated_exchange.backtest.views import Bar, Fill, Quote, Trade
+from replicated_exchange.bars.caveats import Caveat
 
 __all__ = [
     "Bar",
+    "Caveat",
     "Fill",
     "Order",
     "Quote",
     "Result",
+    "RoundTrip",
     "Settings",
     "Strategy",
     "StrategyError",
     "Trade",
+    "TradeStatistics",
     "backtest",
 ]
 

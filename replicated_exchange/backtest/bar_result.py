@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from array import array
+from bisect import bisect_right
 from collections.abc import Sequence
 from dataclasses import replace
 from datetime import date
@@ -16,7 +17,9 @@ from replicated_exchange.backtest.bar_book import BarBook
 from replicated_exchange.backtest.bar_market import BarMarket
 from replicated_exchange.backtest.positions import Worth
 from replicated_exchange.backtest.result import Curves, Performance, Recorder, Result
-from replicated_exchange.backtest.views import Timeline, clock
+from replicated_exchange.backtest.round_trips import signed_quantity, statistics_of, with_dates
+from replicated_exchange.backtest.views import Fill, Timeline, clock
+from replicated_exchange.bars.caveats import Caveat
 from replicated_exchange.bars.series import DAY_S
 from replicated_exchange.oms.calendar import Calendar
 from replicated_exchange.oms.settlement_dates import as_date
@@ -71,6 +74,13 @@ class BarRecorder(Recorder):
             order.time = moment(order.time)
         columns = result.curves._asdict()
         columns["times"] = times
+        trips = [with_dates(each, moment, times[-1]) for each in result.round_trips]
+        warnings = [each.removeprefix("Warning: ") for each in self._warnings(result, timeline)]
+        caveats = [
+            Caveat("invented_path", "", 0, INVENTED),
+            *(Caveat("data", "", 0, each) for each in notes),
+            *(Caveat("fills", "", 0, each, is_warning=True) for each in warnings),
+        ]
         return replace(
             result,
             start=times[0],
@@ -80,7 +90,10 @@ class BarRecorder(Recorder):
             performance=performance_of(equities, *measures),
             buy_and_hold=performance_of(held, *measures),
             spread_cost=self._market.spread_cost / UNIT,
-            notes=[INVENTED, *notes, *self._warnings(result, timeline)],
+            round_trips=trips,
+            trade_statistics=statistics_of(trips, result.trade_statistics.exposure),
+            notes=[each.text for each in caveats],
+            caveats=caveats,
         )
 
     def _warnings(self, result: Result, timeline: Timeline) -> list[str]:
@@ -134,13 +147,12 @@ class BarRecorder(Recorder):
     def _price(self, symbol: str) -> int:
         return self._market.books[symbol].price
 
-    def _positions(self, symbol: str, times: Sequence[float]) -> list[int]:
+    def _spread_cost(self, fill: Fill) -> int:
+        return signed_quantity(fill) * (round(fill.price * UNIT) - self._price(fill.symbol))
+
+    def _rows_of_fills(self, times: Sequence[float]) -> list[int]:
         """A fill at an open can have the time of the close before it, so times cannot decide."""
-        signed = (
-            x.quantity * (x.symbol == symbol) * (1 if x.side == "buy" else -1) for x in self._fills
-        )
-        after = [0, *accumulate(signed)]
-        return [after[count] for count in self._fill_counts]
+        return [bisect_right(self._fill_counts, place) for place in range(len(self._fills))]
 
     def _sample_each_second(self) -> None:
         for account in self._accounts.values():

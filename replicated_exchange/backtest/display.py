@@ -3,22 +3,32 @@
 from __future__ import annotations
 
 import csv
+import shutil
 import statistics
-from collections.abc import Sequence
-from datetime import datetime
+import sys
+from collections.abc import Callable, Sequence
+from datetime import datetime, timedelta
 from pathlib import Path
 from typing import Any, Final, TypedDict
 
 from replicated_exchange.arguments import UNIT
-from replicated_exchange.backtest.result import Curves, Result
+from replicated_exchange.backtest.caveat_lines import caveat_lines
+from replicated_exchange.backtest.figures import Curves, Figures
+from replicated_exchange.backtest.round_trips import RoundTrip, TradeStatistics
 from replicated_exchange.backtest.views import Fill, Moment, clock
-from replicated_exchange.exchange.terminal.output import Table
+from replicated_exchange.bars.caveats import Caveat
+from replicated_exchange.cluster.server.plain_text import plain
+from replicated_exchange.exchange.terminal.output import Table, counted
+from replicated_exchange.exchange.terminal.table_style import styled
 from replicated_exchange.oms.price import format_cents, format_exactly, format_price
 from replicated_exchange.play.fidelity import table_values
 
 FILLS_SHOWN: Final = 10
+ROUND_TRIPS_SHOWN: Final = 10
 _COLUMNS: Final = 64
-_LONG: Final = ("curves", "all_orders")
+_WIDEST_TEXT: Final = 100
+_LONG: Final = ("curves", "instrument_curves", "all_orders")
+"""The fields that --json leaves out."""
 
 
 class RunRow(TypedDict):
@@ -44,26 +54,83 @@ class SeveralRuns(TypedDict):
     standard_error: float
 
 
-def facts(result: Result) -> dict[str, Any]:
+def facts(result: Figures) -> dict[str, Any]:
     """The keys of --json."""
-    plain = {name: value for name, value in vars(result).items() if name not in _LONG}
-    for name in ("performance", "buy_and_hold"):
-        plain[name] = plain[name] and plain[name]._asdict()
-    return plain | {
-        "start": _json_time(result.start),
-        "end": _json_time(result.end),
-        "shares": result.shares,
-        "holdings": [each._asdict() for each in result.holdings],
-        "fills": [each._asdict() | {"time": _json_time(each.time)} for each in result.fills],
-    }
+    fields = {name: _json(value) for name, value in vars(result).items() if name not in _LONG}
+    return fields | {"shares": result.shares}
 
 
-def _json_time(time: Moment) -> object:
-    return time.isoformat() if isinstance(time, datetime) else time
+def _json(value: Any) -> Any:
+    """A record becomes an object, a datetime ISO 8601, and a duration seconds."""
+    match value:
+        case list():
+            return [_json(each) for each in value]
+        case tuple() if hasattr(value, "_asdict"):
+            return {name: _json(each) for name, each in value._asdict().items()}
+        case datetime():
+            return value.isoformat()
+        case timedelta():
+            return value.total_seconds()
+    return value
 
 
-def one_run(result: Result) -> list[str | Table]:
-    """The summary, the instruments, the last fills and the plots."""
+def as_text(result: Figures) -> str:
+    """The report for Python. It also has the warnings that the command prints on stderr."""
+    warnings = result.flow["warnings"] if result.flow else ()
+    caveats = [Caveat("flow", "", 0, each, is_warning=True) for each in warnings]
+    parts = _caveats(result, [*caveats, *result.caveats]) + _figures(result, in_python=True)
+    lines = []
+    for part in parts:
+        lines += [plain(part)] if isinstance(part, str) else _table_lines(part)
+    return "\n".join(each.rstrip() for each in lines)
+
+
+def _table_lines(table: Table) -> list[str]:
+    if not (rows := list(table.rows)):
+        return [f"{table.title}: none"]
+    shown = styled(table.title, list(rows[0]), [list(x.values()) for x in rows], lambda: None)
+    lines = shown.plain_lines(sys.maxsize) or map("  ".join, (shown.headings, *shown.rows))
+    return [shown.title, *lines]
+
+
+def one_run(result: Figures) -> list[str | Table]:
+    """The report for the command line."""
+    return _caveats(result, result.caveats) + _figures(result, in_python=False)
+
+
+def _caveats(result: Figures, caveats: Sequence[Caveat]) -> list[str | Table]:
+    width = min(shutil.get_terminal_size((_WIDEST_TEXT, 0)).columns, _WIDEST_TEXT)
+    lines = caveat_lines(caveats, width, names_symbols=len(result.holdings) > 1)
+    return [*lines, ""] if lines else []
+
+
+def _figures(result: Figures, *, in_python: bool) -> list[str | Table]:
+    trips_hint = "result.round_trips has all" if in_python else "--json has all"
+    fills_hint = "result.fills has all" if in_python else "--fills FILE writes all"
+    return [
+        *_comparison(result),
+        _summary(result),
+        *(
+            f"{count:,} rejected, the first because: {text}"
+            for text, count in result.rejections.items()
+        ),
+        "",
+        *_instruments(result),
+        "",
+        *_round_trips(result, trips_hint),
+        Table(
+            _title("fills", len(result.fills), FILLS_SHOWN, fills_hint),
+            map(_fill_row, result.fills[-FILLS_SHOWN:]),
+        ),
+        *_plots(result.curves),
+    ]
+
+
+def _title(what: str, count: int, shown: int, hint: str) -> str:
+    return f"the last {shown} of {count:,} {what}; {hint}" if count > shown else what
+
+
+def _summary(result: Figures) -> Table:
     values = {
         "profit after fees": _money(result.profit),
         "  realized": _money(result.realized_profit),
@@ -76,6 +143,7 @@ def one_run(result: Result) -> list[str | Table]:
         "fills": f"{len(result.fills):,}",
         "shares": f"{result.shares:,}",
     }
+    span = f"{_short(result.start)} to {_short(result.end)}"
     if flow := result.flow:
         values["recorded rows"] = f"{flow['rows']:,}"
         values |= {
@@ -83,7 +151,13 @@ def one_run(result: Result) -> list[str | Table]:
         }
         values["  rejected by the exchange"] = f"{flow['rejected']:,}"
         values |= table_values(flow)
-    holdings = (
+        if flow["time_zone"]:
+            span += f" {flow['time_zone']}, the time zone of the file and of --from"
+    return Table.of_values(span, values)
+
+
+def _instruments(result: Figures) -> list[str | Table]:
+    rows = (
         {
             "symbol": each.symbol,
             "first price": _price(each.first_price),
@@ -98,35 +172,79 @@ def one_run(result: Result) -> list[str | Table]:
         }
         for each in result.holdings
     )
-    span = f"{_short(result.start)} to {_short(result.end)}"
-    if flow and flow["time_zone"]:
-        span += f" {flow['time_zone']}, the time zone of the file and of --from"
-    title = "fills"
-    if len(result.fills) > FILLS_SHOWN:
-        title = f"the last {FILLS_SHOWN} of {len(result.fills):,} fills; --fills FILE writes all"
     return [
-        *_comparison(result),
-        Table.of_values(span, values),
-        *(
-            f"{count:,} rejected, the first because: {text}"
-            for text, count in result.rejections.items()
-        ),
-        "",
-        Table("instruments", holdings),
+        Table("instruments", rows),
         *(
             f"{each.symbol}: no order of others would take {each.beyond_depth:,} of the "
             f"{abs(each.position):,} shares, so these count without a profit"
             for each in result.holdings
             if each.beyond_depth
         ),
-        "",
-        Table(title, map(_fill_row, result.fills[-FILLS_SHOWN:])),
-        *_plots(result.curves),
-        *(["", *result.notes] if result.notes else []),
     ]
 
 
-def _comparison(result: Result) -> list[str | Table]:
+def _round_trips(result: Figures, hint: str) -> list[str | Table]:
+    """The statistics, and the last closed round trips. The instruments show what is open."""
+    if not result.round_trips:
+        return []
+    closed = [each for each in result.round_trips if not each.is_open]
+    title = "trade statistics, after costs"
+    if still_open := len(result.round_trips) - len(closed):
+        title += f"; without {counted(still_open, 'open round trip')}"
+    return [
+        Table.of_values(title, _statistics(result.trade_statistics)),
+        "",
+        Table(
+            _title("closed round trips", len(closed), ROUND_TRIPS_SHOWN, hint),
+            map(_round_trip_row, closed[-ROUND_TRIPS_SHOWN:]),
+        ),
+        "",
+    ]
+
+
+def _statistics(figures: TradeStatistics) -> dict[str, str]:
+    """Without the figures that the run does not have."""
+    values: list[tuple[str, Any, Callable[[Any], str]]] = [
+        ("round trips", figures.round_trips, "{:,}".format),
+        ("win rate", figures.win_rate, _percent),
+        ("profit factor", figures.profit_factor, "{:,.2f}".format),
+        ("average profit", figures.average_profit, _money),
+        ("  best profit", figures.best_profit, _money),
+        ("  worst profit", figures.worst_profit, _money),
+        ("average return", figures.average_return, _percent),
+        ("  best return", figures.best_return, _percent),
+        ("  worst return", figures.worst_return, _percent),
+        ("time in the market", figures.exposure, _percent),
+    ]
+    shown = {name: text_of(value) for name, value, text_of in values if value is not None}
+    if figures.average_duration is not None:
+        unit, count = _in_a_unit(figures.average_duration)
+        shown[f"average duration in {unit}"] = f"{count:,.1f}"
+    return shown
+
+
+def _in_a_unit(duration: timedelta) -> tuple[str, float]:
+    """The largest unit of which the duration has at least one."""
+    units = (x for x in ("days", "hours", "minutes") if duration >= timedelta(**{x: 1}))
+    unit = next(units, "seconds")
+    return unit, duration / timedelta(**{unit: 1})
+
+
+def _round_trip_row(trip: RoundTrip) -> dict[str, str]:
+    return {
+        "symbol": trip.symbol,
+        "side": trip.side,
+        "quantity": f"{trip.quantity:,}",
+        "entry": _short(trip.entry_time),
+        "entry price": _price(trip.entry_price),
+        "exit": _short(trip.exit_time),
+        "exit price": _price(trip.exit_price),
+        "profit": _money(trip.profit),
+        "return": _percent(trip.net_return),
+    }
+
+
+def _comparison(result: Figures) -> list[str | Table]:
     if result.performance is None or result.buy_and_hold is None:
         return []
     names = "return", "return a year", "largest drawdown", "Sharpe ratio"
@@ -138,14 +256,14 @@ def _comparison(result: Result) -> list[str | Table]:
 
 
 def _figure(name: str, value: float | None) -> str:
-    return "" if value is None else f"{value:.2f}" if "ratio" in name else f"{value:,.2%}"
+    return "" if value is None else f"{value:.2f}" if "ratio" in name else _percent(value)
 
 
 def _short(time: Moment) -> str:
     return clock(time)[: 16 if isinstance(time, datetime) else 8]
 
 
-def run_row(result: Result) -> RunRow:
+def run_row(result: Figures) -> RunRow:
     """The figures by which several runs are compared."""
     return {
         "seed": result.seed,
@@ -235,6 +353,10 @@ def _fill_row(fill: Fill) -> dict[str, Any]:
         "price": _price(fill.price),
         "fee": format_exactly(round(fill.fee * UNIT)),
     }
+
+
+def _percent(fraction: float) -> str:
+    return f"{fraction:z,.2%}"
 
 
 def _money(amount: float) -> str:

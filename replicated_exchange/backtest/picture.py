@@ -7,7 +7,7 @@ from importlib.util import find_spec
 from pathlib import Path
 from typing import Final
 
-from replicated_exchange.backtest.result import Result
+from replicated_exchange.backtest.figures import Figures
 from replicated_exchange.backtest.views import clock
 from replicated_exchange.cluster.machine.extras import missing_extra
 
@@ -26,7 +26,7 @@ def check_can_draw(path: Path) -> None:
         raise ValueError(missing_extra("--plot", "plots"))
 
 
-def draw(path: Path, title: str, result: Result) -> None:
+def draw(path: Path, title: str, result: Figures) -> None:
     """Write the price with the fills, the position and the profit."""
     curves, has_bars = result.curves, result.performance is not None
     figure = import_module("matplotlib.figure").Figure(figsize=(10, 6), layout="constrained")

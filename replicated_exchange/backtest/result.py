@@ -3,137 +3,56 @@
 from __future__ import annotations
 
 from array import array
+from bisect import bisect_left
 from collections import Counter, deque
-from collections.abc import Sequence
-from dataclasses import dataclass, field
-from typing import Any, Final, NamedTuple
+from collections.abc import Hashable, Sequence
+from dataclasses import dataclass
+from itertools import repeat
+from typing import Any, Final
 
 from replicated_exchange.arguments import UNIT
 from replicated_exchange.backtest.desk import Desk
-from replicated_exchange.backtest.orders import OrderValues
+from replicated_exchange.backtest.figures import (
+    Curves,
+    Figures,
+    Holding,
+    InstrumentCurves,
+    Performance,
+)
 from replicated_exchange.backtest.positions import Appraiser, Others, Position, Worth
-from replicated_exchange.backtest.views import Fill, Moment, day_seconds
+from replicated_exchange.backtest.round_trips import (
+    Execution,
+    exposure_of,
+    round_trips_of,
+    signed_quantity,
+    statistics_of,
+)
+from replicated_exchange.backtest.views import Fill, day_seconds
 from replicated_exchange.market.floor import Floor
 from replicated_exchange.market.messages import SECOND_NS
 from replicated_exchange.market.ticker import Ticker
 from replicated_exchange.oms.events import TradingState
 from replicated_exchange.play.facts import FlowFacts
 
+__all__ = ["Curves", "Holding", "Performance", "Recorder", "Result"]
+
 SAMPLES_MAX: Final = 100_000
 """More than the seconds of a day. A longer run keeps every second one, and so on."""
-_REQUIRED: Final[Any] = object()
-"""Stands for the default of a required field that follows an optional one."""
-
-
-class Holding(NamedTuple):
-    """One instrument at the end. The first and last price are midpoints, and `exit_price` is the
-    average price at which the position counts. No order of others would take `beyond_depth` of its
-    shares. The profits are as in Result."""
-
-    symbol: str
-    first_price: float
-    last_price: float
-    bought: int
-    sold: int
-    position: int
-    profit: float
-    realized_profit: float
-    open_profit: float
-    exit_price: float | None
-    beyond_depth: int
-
-
-class Curves(dict[str, Any]):
-    """The columns of a table with a row for each second or bar, also as attributes. `prices` and
-    `positions` are those of the instrument `symbol`, in which the strategy has traded most. Only a
-    backtest on bars has the last two.
-
-    An index or a slice selects from the first five, which were a tuple in release 0.4."""
-
-    times: Sequence[Moment]
-    profits: Sequence[float]
-    symbol: str
-    prices: Sequence[float]
-    positions: Sequence[int]
-    equities: Sequence[float]
-    buy_and_hold: Sequence[float]
-
-    def __init__(
-        self,
-        times: Sequence[Moment],
-        profits: Sequence[float],
-        symbol: str,
-        prices: Sequence[float],
-        positions: Sequence[int],
-        **more: Sequence[float],
-    ) -> None:
-        super().__init__(times=times, profits=profits, symbol=symbol, prices=prices)
-        self.update(positions=positions, **more)
-
-    def __getitem__(self, key: str | int | slice) -> Any:
-        if isinstance(key, str):
-            return super().__getitem__(key)
-        return (self.times, self.profits, self.symbol, self.prices, self.positions)[key]
-
-    def __getattr__(self, name: str) -> Any:
-        if name not in self:
-            raise AttributeError(f"the curves have no {name}: they have {', '.join(self)}")
-        return self[name]
-
-    def _asdict(self) -> dict[str, Any]:
-        return dict(self)
-
-
-class Performance(NamedTuple):
-    """0.25 is 25 %. None stands for a figure that the run is too short or too even for."""
-
-    total_return: float
-    annual_return: float | None
-    drawdown: float
-    sharpe: float | None
 
 
 @dataclass(frozen=True)
-class Result:
-    """Amounts are in currency. `profit` is the sum of `realized_profit`, which is that of the
-    closed shares less all fees, and `open_profit`, which closing the positions at the orders of
-    others would add.
+class Result(Figures):
+    """The figures of a run, which can print and plot themselves."""
 
-    `drawdown` is the largest fall of the profit from an earlier high, measured each second.
-    `rejections` has the text of the first rejection of each reason, and their number.
-    """
+    def __str__(self) -> str:
+        """The report that `exchange backtest` prints."""
+        from replicated_exchange.backtest.display import as_text  # noqa: PLC0415 - it loads click
 
-    seed: int
-    start: Moment
-    end: Moment
-    profit: float
-    realized_profit: float = 0.0
-    open_profit: float = 0.0
-    fees: float = _REQUIRED
-    drawdown: float = _REQUIRED
-    cash: float = _REQUIRED
-    orders: int = _REQUIRED
-    rejections: dict[str, int] = _REQUIRED
-    holdings: list[Holding] = _REQUIRED
-    fills: list[Fill] = field(default=_REQUIRED, repr=False)
-    curves: Curves = field(default=_REQUIRED, repr=False)
-    flow: FlowFacts | None = None
-    """The counts of the rows of recorded flow."""
-    all_orders: list[OrderValues] = field(default_factory=list, repr=False)
-    performance: Performance | None = None
-    """Only a backtest on bars has this and the following ones."""
-    buy_and_hold: Performance | None = None
-    spread_cost: float | None = None
-    notes: list[str] = field(default_factory=list)
+        return as_text(self)
 
-    def __post_init__(self) -> None:
-        if missing := [name for name, value in vars(self).items() if value is _REQUIRED]:
-            raise TypeError(f"the Result lacks {', '.join(missing)}: give its fields by name")
-
-    @property
-    def shares(self) -> int:
-        """The shares bought and sold."""
-        return sum(each.bought + each.sold for each in self.holdings)
+    def _repr_pretty_(self, printer: Any, _is_cycle: bool) -> None:
+        """A notebook shows the report."""
+        printer.text(str(self))
 
 
 class _Account:
@@ -164,8 +83,7 @@ class Recorder:
             for symbol, ticker in floor.tickers.items()
         }
         self._fills: list[Fill] = []
-        self._trades: list[object] = []
-        """The trade of each fill."""
+        self._executions: list[Execution] = []
         self._fees = 0
         self._rejections = Counter[object]()
         self._texts: dict[object, str] = {}
@@ -173,22 +91,22 @@ class Recorder:
         self._prices = {symbol: array("q") for symbol in self._accounts}
         self._sample_each_second()
 
-    def add_fill(self, fill: Fill, trade: object) -> None:
-        """`trade` is equal for the two sides of a trade."""
+    def add_fill(self, fill: Fill, trade: object, order: Hashable) -> None:
+        """`trade` is equal for the two sides of a trade, and `order` for the fills of an order."""
         self._fills.append(fill)
-        self._trades.append(trade)
+        self._executions.append(Execution(fill, trade, order, self._spread_cost(fill)))
         self._fees += round(fill.fee * UNIT)
         self._book(fill, trade)
 
     def remove_fill(self, fill: Fill) -> None:
         """The trade was busted, which changes the cost of all later ones."""
         place = self._fills.index(fill)
-        del self._fills[place], self._trades[place]
+        del self._fills[place], self._executions[place]
         self._fees -= round(fill.fee * UNIT)
         self._accounts[fill.symbol].position = Position()
-        for each, trade in zip(self._fills, self._trades, strict=True):
-            if each.symbol == fill.symbol:
-                self._book(each, trade)
+        for each in self._executions:
+            if each.fill.symbol == fill.symbol:
+                self._book(each.fill, each.trade)
 
     def add_rejection(self, reason: object, text: str) -> None:
         self._rejections[reason] += 1
@@ -235,10 +153,15 @@ class Recorder:
             highest = max(highest, profit)
             drawdown = max(drawdown, highest - profit)
         realized = sum(each.position.realized for each in self._accounts.values())
+        times = [day_seconds(each) for each in self._times]
+        rows = self._rows_of_fills(times)
+        worths = {symbol: each.worth.amount for symbol, each in self._accounts.items()}
+        trips = round_trips_of(self._executions, worths, times[-1])
+        instrument_curves = self._instrument_curves(rows)
         return Result(
             seed=seed,
-            start=day_seconds(self._times[0]),
-            end=day_seconds(self._times[-1]),
+            start=times[0],
+            end=times[-1],
             profit=self._profits[-1] / UNIT,
             realized_profit=realized / UNIT,
             open_profit=(self._profits[-1] - realized) / UNIT,
@@ -250,17 +173,23 @@ class Recorder:
             rejections={self._texts[why]: n for why, n in self._rejections.most_common()},
             holdings=[self._holding(symbol) for symbol in self._accounts],
             fills=self._fills,
-            curves=self._curves(),
+            curves=self._curves(times, instrument_curves),
             flow=flow,
+            round_trips=trips,
+            trade_statistics=statistics_of(trips, exposure_of(self._fills, rows, len(times) - 1)),
+            instrument_curves=instrument_curves,
         )
 
     def _price(self, symbol: str) -> int:
         return self._floor.tickers[symbol].latest.middle
 
+    def _spread_cost(self, fill: Fill) -> int | None:
+        """Only a market of bars has a price that does not depend on the strategy's orders."""
+        return None
+
     def _book(self, fill: Fill, trade: object) -> None:
-        bought = fill.quantity if fill.side == "buy" else -fill.quantity
         amounts = round(fill.price * UNIT), round(fill.fee * UNIT)
-        self._accounts[fill.symbol].position.add(trade, bought, *amounts)
+        self._accounts[fill.symbol].position.add(trade, signed_quantity(fill), *amounts)
 
     def _sample_each_second(self) -> None:
         if len(self._times) == SAMPLES_MAX:
@@ -299,21 +228,28 @@ class Recorder:
             beyond_depth=beyond_depth,
         )
 
-    def _positions(self, symbol: str, times: Sequence[float]) -> list[int]:
-        later = [fill for fill in reversed(self._fills) if fill.symbol == symbol]
-        positions, position = [], 0
-        for time in times:
-            while later and later[-1].time <= time:
-                fill = later.pop()
-                position += fill.quantity if fill.side == "buy" else -fill.quantity
-            positions.append(position)
-        return positions
+    def _rows_of_fills(self, times: Sequence[float]) -> list[int]:
+        """For each fill, the place of the first sample that includes it."""
+        return [bisect_left(times, each.time) for each in self._fills]
 
-    def _curves(self) -> Curves:
+    def _instrument_curves(self, rows: Sequence[int]) -> dict[str, InstrumentCurves]:
+        positions = {symbol: array("q") for symbol in self._accounts}
+        held = dict.fromkeys(self._accounts, 0)
+        for fill, row in zip(self._fills, rows, strict=True):
+            so_far = positions[fill.symbol]
+            so_far.extend(repeat(held[fill.symbol], row - len(so_far)))
+            held[fill.symbol] += signed_quantity(fill)
+        curves = {}
+        for symbol, so_far in positions.items():
+            so_far.extend(repeat(held[symbol], len(self._times) - len(so_far)))
+            first_price = self._accounts[symbol].first_price
+            prices = array("d", [(each or first_price) / UNIT for each in self._prices[symbol]])
+            curves[symbol] = InstrumentCurves(prices, so_far)
+        return curves
+
+    def _curves(self, times: list[float], instruments: dict[str, InstrumentCurves]) -> Curves:
         traded = {name: x.position.bought + x.position.sold for name, x in self._accounts.items()}
         symbol = max(traded, key=traded.__getitem__)
-        times = [day_seconds(each) for each in self._times]
-        positions = self._positions(symbol, times)
-        profits, first_price = [x / UNIT for x in self._profits], self._accounts[symbol].first_price
-        prices = [(each or first_price) / UNIT for each in self._prices[symbol]]
-        return Curves(times, profits, symbol, prices, positions)
+        prices, positions = instruments[symbol]
+        profits = [each / UNIT for each in self._profits]
+        return Curves(times, profits, symbol, list(prices), list(positions))

@@ -200,7 +200,8 @@ class _OwnEvents:
                 continue
             if isinstance(event, OrderExecuted):
                 facts = event.side, event.last_qty, event.last_price, event.fee, event.liquidity
-                self._recorder.add_fill(fill_view(now_ns, event.symbol, *facts), now_ns)
+                fill = fill_view(now_ns, event.symbol, *facts)
+                self._recorder.add_fill(fill, now_ns, event.order_id)
             elif isinstance(event, OrderRejected):
                 self._rejected(event)
             elif isinstance(event, CancelRejected):

@@ -309,7 +309,7 @@ class StrategyRun:
                 time, fill.symbol, side, fill.quantity, price / UNIT, fee / UNIT, liquidity
             )
             self._fills[key] = shown, order
-            self._recorder.add_fill(shown, fill.trade_id)
+            self._recorder.add_fill(shown, fill.trade_id, number)
             facts = fill.quantity, price, fee, Liquidity[liquidity.upper()]
             self._floor.deliver(Report(ReportKind.EXECUTED, number, *facts))
             return
