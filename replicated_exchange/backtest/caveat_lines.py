@@ -52,7 +52,7 @@ def _texts(alike: Sequence[Caveat], names_symbols: bool) -> Iterator[str]:
         if len(shown) == 1 and (others := [x for same in by_text.values() for x in same]):
             sentences += (
                 f" {len(others):,} more of this kind concern {_symbols(others)}. "
-                "`caveats` of the result and of --json has all."
+                "--json and result.caveats list all."
             )
         yield sentences
 

@@ -13,7 +13,7 @@ from typing import Any, Final, TypedDict
 
 from replicated_exchange.arguments import UNIT
 from replicated_exchange.backtest.caveat_lines import caveat_lines
-from replicated_exchange.backtest.figures import Curves, Figures
+from replicated_exchange.backtest.figures import Figures, InstrumentCurves
 from replicated_exchange.backtest.round_trips import RoundTrip, TradeStatistics
 from replicated_exchange.backtest.views import Fill, Moment, clock
 from replicated_exchange.bars.caveats import Caveat
@@ -25,6 +25,8 @@ from replicated_exchange.play.fidelity import table_values
 
 FILLS_SHOWN: Final = 10
 ROUND_TRIPS_SHOWN: Final = 10
+INSTRUMENTS_SHOWN: Final = 20
+_INSTRUMENTS_PLOTTED: Final = 3
 _COLUMNS: Final = 64
 _WIDEST_TEXT: Final = 100
 _LONG: Final = ("curves", "instrument_curves", "all_orders")
@@ -105,8 +107,10 @@ def _caveats(result: Figures, caveats: Sequence[Caveat]) -> list[str | Table]:
 
 
 def _figures(result: Figures, *, in_python: bool) -> list[str | Table]:
-    trips_hint = "result.round_trips has all" if in_python else "--json has all"
-    fills_hint = "result.fills has all" if in_python else "--fills FILE writes all"
+    def hint(field: str, otherwise: str = "--json has all") -> str:
+        return f"result.{field} has all" if in_python else otherwise
+
+    fills_hint = hint("fills", "--fills FILE writes all")
     return [
         *_comparison(result),
         _summary(result),
@@ -115,14 +119,14 @@ def _figures(result: Figures, *, in_python: bool) -> list[str | Table]:
             for text, count in result.rejections.items()
         ),
         "",
-        *_instruments(result),
+        *_round_trips(result, hint("round_trips")),
+        *_instruments(result, hint("holdings")),
         "",
-        *_round_trips(result, trips_hint),
         Table(
             _title("fills", len(result.fills), FILLS_SHOWN, fills_hint),
             map(_fill_row, result.fills[-FILLS_SHOWN:]),
         ),
-        *_plots(result.curves),
+        *_plots(result),
     ]
 
 
@@ -156,7 +160,12 @@ def _summary(result: Figures) -> Table:
     return Table.of_values(span, values)
 
 
-def _instruments(result: Figures) -> list[str | Table]:
+def _instruments(result: Figures, hint: str) -> list[str | Table]:
+    title, shown = "instruments", result.holdings
+    if len(shown) > INSTRUMENTS_SHOWN:
+        half, ranked = INSTRUMENTS_SHOWN // 2, sorted(shown, key=lambda each: -each.profit)
+        title = f"the {half} best and the {half} worst of {len(shown)} instruments; {hint}"
+        shown = ranked[:half] + ranked[-half:]
     rows = (
         {
             "symbol": each.symbol,
@@ -170,10 +179,10 @@ def _instruments(result: Figures) -> list[str | Table]:
             "open": _money(each.open_profit),
             "profit": _money(each.profit),
         }
-        for each in result.holdings
+        for each in shown
     )
     return [
-        Table("instruments", rows),
+        Table(title, rows),
         *(
             f"{each.symbol}: no order of others would take {each.beyond_depth:,} of the "
             f"{abs(each.position):,} shares, so these count without a profit"
@@ -332,15 +341,18 @@ def text_plot(title: str, values: Sequence[float], lines: int, decimals: int) ->
     ]
 
 
-def _plots(curves: Curves) -> list[str]:
+def _plots(result: Figures) -> list[str]:
+    """Of many instruments, only the one in which the strategy has traded most."""
+    curves, instruments, lines = result.curves, result.instrument_curves, [""]
+    if not 0 < len(instruments) <= _INSTRUMENTS_PLOTTED:
+        instruments = {curves.symbol: InstrumentCurves(curves.prices, curves.positions)}
+    for symbol, (prices, positions) in instruments.items():
+        lines += text_plot(f"price of {symbol}", prices, 5, 2 if prices[0] >= 1 else 4)
+        lines += text_plot(f"position in {symbol}", positions, 3, 0)
     first, last = (_short(each) for each in (curves.times[0], curves.times[-1]))
     width = min(_COLUMNS, len(curves.times) - 1)
     return [
-        "",
-        *text_plot(
-            f"price of {curves.symbol}", curves.prices, 5, 2 if curves.prices[0] >= 1 else 4
-        ),
-        *text_plot(f"position in {curves.symbol}", curves.positions, 3, 0),
+        *lines,
         *text_plot("profit", curves.profits, 6, 2),
         f"{'':14}{first} {last:>{max(width - len(first) - 1, 0)}}",
     ]

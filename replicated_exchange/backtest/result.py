@@ -8,6 +8,7 @@ from collections import Counter, deque
 from collections.abc import Hashable, Sequence
 from dataclasses import dataclass
 from itertools import repeat
+from pathlib import Path
 from typing import Any, Final
 
 from replicated_exchange.arguments import UNIT
@@ -43,6 +44,15 @@ SAMPLES_MAX: Final = 100_000
 @dataclass(frozen=True)
 class Result(Figures):
     """The figures of a run, which can print and plot themselves."""
+
+    def plot(self, path: str | Path | None = None, symbols: Sequence[str] = ()) -> Any:
+        """Draw the picture of `--plot`, of `symbols` or of all instruments, and return it as a
+        Figure of matplotlib. Without a `path`, a notebook or a window shows it."""
+        from replicated_exchange.backtest import picture  # noqa: PLC0415 - few runs need it
+
+        file = None if path is None else Path(path)
+        picture.check_can_draw(file, "plot")
+        return picture.draw(file, "", self, [symbols] if isinstance(symbols, str) else symbols)
 
     def __str__(self) -> str:
         """The report that `exchange backtest` prints."""

@@ -177,8 +177,20 @@ def test_the_account_follows_busts_deposits_other_orders_and_a_split(exchange, a
         (8, 999_200),
         ("stop", 16, 999_250),
     ]
-    assert (found.fills, found.profit) == ([], 0)
+    assert (found.fills, found.round_trips, found.profit) == ([], [], 0)
     assert "has changed from 8 to 16 without a trade" in caplog.text
+
+
+def test_the_fills_of_an_order_are_one_round_trip(exchange, ann, bob):
+    bob.sell("AAPL", 10, 100)
+    bob.sell("AAPL", 10, 101)
+    strategy = Script(
+        lambda s: s.buy("AAPL", 20, 101),
+        lambda _: bob.buy("AAPL", 20, 102),
+        lambda s: s.sell("AAPL", 20, 102),
+    )
+    [trip] = run(ann, strategy).round_trips
+    assert (trip.quantity, trip.entry_price, trip.exit_price, trip.profit) == (20, 100.5, 102, 30)
 
 
 def test_callbacks_get_the_checks_of_a_backtest(ann):
