@@ -155,7 +155,8 @@ def test_recorded_flow_values_an_open_round_trip_at_the_bids(tmp_path):
         ("long", 40, 100.10, 99.90, -8.24),
         ("long", 60, 100.10, 99.90, -12.18),
     ]
-    assert [each.duration.total_seconds() for each in result.round_trips] == [2, 4.499]
+    durations = [each.duration.total_seconds() for each in result.round_trips]
+    assert durations == [2, 4.498]  # the start and the order each have a delay of 1 ms
     assert result.trade_statistics.exposure == 5 / 6
 
 
