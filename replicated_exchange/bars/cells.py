@@ -7,10 +7,11 @@ from __future__ import annotations
 
 import re
 from contextlib import suppress
-from datetime import date
+from datetime import date, datetime, timedelta
 from functools import lru_cache
 from math import nan
 from typing import Final
+from zoneinfo import ZoneInfo
 
 from replicated_exchange.bars.series import DAY_S
 
@@ -37,6 +38,12 @@ _DATE: Final = re.compile(
     r"(?:(?:mon|tue|wed|thu|fri|sat|sun)[a-z]*\W+)?"
     r"(\d{1,4}|[a-z]+)(?:st|nd|rd|th)?[-/.,\s]+(\d\d?|[a-z]+)(?:st|nd|rd|th)?[-/.,\s]+(\d{1,4})\.?"
 )
+_ISO: Final = re.compile(
+    r"(?:19|20)\d\d-\d\d-\d\d(?:[T ](?:[01]\d|2[0-3]):\d\d:\d\d(?:Z|[+-]\d\d:\d\d)?)?"
+)
+_NAMED_ZONE: Final = re.compile(r"(.*:\d\d) +(?![EMH]ST$)([A-Z][A-Za-z_/-]{2,})")
+"""As in `20240304 09:30:00 US/Eastern`. EST often stands for daylight saving time too."""
+_EPOCH_DAY: Final = EPOCH.toordinal()
 _COUNT: Final = re.compile(r"(-?\d+)(?:[.,]\d+)?")
 _DECORATION: Final = re.compile(r"us\$|[$€£¥₹]|usd|eur|gbp|chf|(?<=\d)[\s'\u2019](?=\d{3})")
 _NUMBERS: Final = {
@@ -117,6 +124,21 @@ class Cells:
 
     def time(self, cell: str, line: int) -> tuple[int, int]:
         """The seconds since 1970 on the clock of the cell, and the UTC offset of that clock."""
+        if _ISO.fullmatch(cell):
+            try:
+                return _of_moment(datetime.fromisoformat(cell))
+            except ValueError:
+                pass
+        try:
+            return self._time(cell, line)
+        except CellError:
+            named = _NAMED_ZONE.fullmatch(cell.strip()) if len(cell) <= _LONGEST_CELL else None
+            if not named or not (zone := _zone_named(named[2])):
+                raise
+        clock_s, _ = self._time(named[1], line)
+        return _of_moment(datetime(1970, 1, 1, tzinfo=zone) + timedelta(seconds=clock_s))
+
+    def _time(self, cell: str, line: int) -> tuple[int, int]:
         text = cell.strip().lower() if len(cell) <= _LONGEST_CELL else ""
         start, day_s = self._last_date
         if start and text.startswith(start) and (clock := _clock(text[len(start) :])):
@@ -145,6 +167,20 @@ class Cells:
         if rest and not self.order.doubt:
             self._last_date = text.removesuffix(rest[0]), day_s
         return day_s + clock[0], clock[1]
+
+
+def _of_moment(moment: datetime) -> tuple[int, int]:
+    day_s, offset = (moment.toordinal() - _EPOCH_DAY) * DAY_S, moment.utcoffset()
+    clock_s = day_s + moment.hour * 3_600 + moment.minute * 60 + moment.second
+    return clock_s, NO_OFFSET if offset is None else int(offset.total_seconds())
+
+
+@lru_cache(maxsize=16)
+def _zone_named(name: str) -> ZoneInfo | None:
+    try:
+        return ZoneInfo(name)
+    except KeyError, ValueError, OSError:
+        return None
 
 
 def is_time(cell: str) -> bool:

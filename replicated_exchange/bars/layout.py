@@ -10,25 +10,16 @@ from typing import Final
 from replicated_exchange.bars.caveats import Caveat
 from replicated_exchange.bars.cells import is_time
 from replicated_exchange.bars.tables import Row, Table
+from replicated_exchange.bars.vendors import Label, Vendor, headings_of, suffix_of, vendor_of
 
 PRICES: Final = ("open", "high", "low", "close")
-_VALUES: Final = {
-    "open": "open openprice o otwarcie adjopen",
-    "high": "high highprice h najwyzszy adjhigh",
-    "low": "low lowprice l najnizszy adjlow",
-    "close": "close closelast closeprice c zamkniecie last price adjclose",
-    "volume": "volume vol realvolume v wolumen totalvolume sharestraded",
-    "adjusted": "adjclose adjustedclose adjusted closeadj adjcloseprice adjustedcloseprice",
-    "split": "stocksplits splitratio splitfactor splitcoefficient splits split",
-}
-"""The headings of each value, the best first. Stooq also has Polish ones."""
+_VALUES: Final = {name: headings_of(name) for name in (*PRICES, "volume", "adjusted", "split")}
 _STARTS: Final = ["start", "starttime", "opentime"]
 _ENDS: Final = ["end", "endtime", "closetime"]
 _UTC_TIMES: Final = ["gmttime", "timeutc", "dateutc", "datetimeutc", "timestamputc"]
-_TIMES: Final = [
-    *("datetime", "timestamp", "date", "data", "datum", "time", "t", "tsevent"),
-    *(*_UTC_TIMES, *_STARTS, *_ENDS),
-]
+_TIMES: Final = [*headings_of("time"), *_UTC_TIMES, *_STARTS, *_ENDS]
+_COINS: Final = re.compile(r"[Vv]olume[ _]\(?(?!USD|EUR|GBP|JPY|[SEW]?MA\b)[A-Z]{2,6}\)?")
+"""`Volume BTC`, but not the value `Volume USD` or the average `Volume MA`."""
 _FIELD: Final = r"(?P<field>(?:adj[ ._]*)?close|open|high|low|volume|adjusted)"
 _WITH_SYMBOL: Final = (
     re.compile(rf"(?i)[(']*{_FIELD}[ ._,']+(?P<symbol>[^ ']+?)[')]*"),
@@ -36,16 +27,13 @@ _WITH_SYMBOL: Final = (
 )
 """Two levels of a header in one: Close_AAPL, AAPL.Close, ('Close', 'AAPL')."""
 _LONGEST_HEADING: Final = 60
-_TICKS: Final = (
-    "MetaTrader's tick volume counts quotes, not shares, and is not used. To use it as shares, "
-    "name its column Volume."
-)
 
 
 @dataclass
 class Layout:
     """Numbers are places in a row. `values` has the columns of each symbol in the header, or of
-    "". `first_row` is the place of the first bar among the rows."""
+    "". `first_row` is the place of the first bar among the rows. `name` is a column that may
+    have the symbols, if `symbol` is None."""
 
     first_row: int
     headings: list[str]
@@ -53,18 +41,25 @@ class Layout:
     time: int
     clock: int | None
     symbol: int | None
+    name: int | None
+    vendor: Vendor
     caveats: list[Caveat] = field(default_factory=list)
     """They concern all rows, whose number is not yet known."""
+
+    def note(self, kind: str, text: str, *, is_warning: bool = False) -> None:
+        self.caveats.append(Caveat(kind, "", 0, text, is_warning))
 
     @property
     def is_utc(self) -> bool:
         return any(self.headings[at] in _UTC_TIMES for at in (self.time, self.clock or self.time))
 
     @property
-    def has_end_times(self) -> bool | None:
-        """None if the header does not state it."""
+    def label(self) -> Label:
+        """A heading such as End takes precedence over the vendor's convention."""
         heading = self.headings[self.clock or self.time]
-        return heading in _ENDS if heading in _STARTS + _ENDS else None
+        if heading in _STARTS + _ENDS:
+            return Label.END if heading in _ENDS else Label.START
+        return self.vendor.label
 
 
 def layout_of(table: Table, head: list[Row]) -> Layout:
@@ -72,21 +67,26 @@ def layout_of(table: Table, head: list[Row]) -> Layout:
     rows = [[cell.strip()[:_LONGEST_HEADING] for cell in cells] for _, cells in head]
     if not rows:
         raise table.error("it is empty: download it again")
-    for at, row in enumerate(rows):
+    for at, (row, below) in enumerate(zip_longest(rows, rows[1:], fillvalue=[""])):
         if _has_prices(row):
+            if _has_prices(below) and _letters(below) < _letters(row):
+                continue  # the tickers C, H, LOW and O above the header
             symbols, first_row = _symbols_beside(rows, at)
             return _layout(table, head[at][0], row, symbols, rows, first_row)
-        fields, symbols = map(list, zip(*map(_field_and_symbol, row), strict=True))
-        if _has_prices(fields):
-            return _layout(table, head[at][0], fields, symbols, rows, at + 1)
+        if levels := _two_levels(row):
+            return _layout(table, head[at][0], *levels, rows, at + 1)
     if len(rows[0]) > len(PRICES) and is_time(rows[0][0]):
         return _without_header(table, rows)
     best = max(range(len(rows)), key=lambda at: len(_values(rows[at])))
-    missing = [name.title() for name in PRICES if name not in _values(rows[best])]
+    header, found = ",".join(rows[best])[:100], _values(rows[best])
+    missing = [name.title() for name in PRICES if name not in found]
+    remedy = "bars need a header such as Date,Open,High,Low,Close,Volume"
+    if "\N{REPLACEMENT CHARACTER}" in header:
+        remedy = f"save the file in UTF-8. All {remedy}"
+    elif "close" in found:
+        remedy += ". To use closes alone, copy them into the missing columns"
     raise table.error(
-        f"the header {','.join(rows[best])[:100]!r} has no column {', '.join(missing)}: bars need "
-        "a header such as Date,Open,High,Low,Close,Volume",
-        head[best][0],
+        f"the header {header!r} has no column {', '.join(missing)}: {remedy}", head[best][0]
     )
 
 
@@ -103,7 +103,9 @@ def _values(row: list[str]) -> dict[str, int]:
     headings = [*map(_spelled, row)]
     if headings[0] == "price":  # yfinance's name of the header row
         headings[0] = ""
-    found = {key: _find(headings, names.split()) for key, names in _VALUES.items()}
+    found = {key: _find(headings, names) for key, names in _VALUES.items()}
+    if found["volume"] is None:
+        found["volume"] = next((at for at, each in enumerate(row) if _COINS.fullmatch(each)), None)
     return {key: at for key, at in found.items() if at is not None}
 
 
@@ -111,9 +113,19 @@ def _has_prices(row: list[str]) -> bool:
     return _values(row).keys() >= {*PRICES}
 
 
-def _field_and_symbol(heading: str) -> tuple[str, str]:
-    found = _WITH_SYMBOL[0].fullmatch(heading) or _WITH_SYMBOL[1].fullmatch(heading)
-    return (found["field"], found["symbol"]) if found else (heading, "")
+def _letters(row: list[str]) -> int:
+    """The number of prices whose heading is a single letter."""
+    return sum(len(row[_values(row)[name]]) == 1 for name in PRICES)
+
+
+def _two_levels(row: list[str]) -> tuple[list[str], list[str]] | None:
+    """The headings and their symbols. The whole row decides whether LOW_Open is a low."""
+    readings = ([pattern.fullmatch(cell) for cell in row] for pattern in _WITH_SYMBOL)
+    for found in sorted(readings, key=lambda each: each.count(None)):
+        fields = [each["field"] if each else cell for each, cell in zip(found, row, strict=True)]
+        if _has_prices(fields):
+            return fields, [each["symbol"] if each else "" for each in found]
+    return None
 
 
 def _symbols_beside(rows: list[list[str]], at: int) -> tuple[list[str], int]:
@@ -137,7 +149,8 @@ def _layout(
     first_row: int,
 ) -> Layout:
     below = rows[first_row] if first_row < len(rows) else []
-    if {*map(_spelled, below)} & {*_TIMES}:  # pandas writes the name of the index in its own row
+    if {*map(_spelled, below)} & {*_TIMES} and not any(map(is_time, below)):
+        # pandas writes the name of the index in its own row
         header = [name or above for name, above in zip_longest(below, header)][: len(header)]
         first_row += 1
     if first_row >= len(rows):
@@ -167,11 +180,21 @@ def _layout(
     time = next((at for at in times if ":" in cells.get(at, "")), times[0])
     clocks = [at for at in named if at != time and _is_clock(cells.get(at, ""))]
     clock = clocks[0] if clocks and ":" not in cells.get(time, "") else None
-    of_symbol = _find(headings, ["symbol", "ticker", "tic"]) if "" in values else None
-    caveats = (
-        [Caveat("tick_volume", "", 0, _TICKS)] if {"tickvol", "tickvolume"} & {*headings} else []
+    of_symbol, of_name = (
+        _find(headings, headings_of(kind)) if "" in values else None for kind in ("symbol", "name")
     )
-    return Layout(first_row, headings, values, time, clock, of_symbol, caveats)
+    ticker = next((cells.get(at, "") for at in (of_symbol, of_name) if at is not None), "")
+    vendor = vendor_of({*headings, suffix_of(ticker), _form_of(cells.get(time, ""))})
+    layout = Layout(first_row, headings, values, time, clock, of_symbol, of_name, vendor)
+    if vendor.remark:
+        layout.note(*vendor.remark)
+    return layout
+
+
+def _form_of(time: str) -> str:
+    if re.fullmatch(r"1\d{9}|\d{9}", time):
+        return "#unix"
+    return "#iso" if re.fullmatch(r"[\d-]+T[\d:]+(Z|[+-][\d:]+)", time) else ""
 
 
 def _is_clock(cell: str) -> bool:
@@ -188,5 +211,5 @@ def _without_header(table: Table, rows: list[list[str]]) -> Layout:
         f"The file has no header. Its columns are read as {', '.join(filter(None, header))}. If "
         "that is wrong, add a header."
     )
-    layout.caveats.append(Caveat("no_header", "", 0, text))
+    layout.note("no_header", text)
     return layout

@@ -1,13 +1,11 @@
-"""Checks the prices and volumes of records, and fits them into the exchange's range. Pure."""
+"""Checks and repairs the prices and volumes of records. Pure."""
 
 from __future__ import annotations
 
 from array import array
-from collections.abc import Iterator
-from math import ceil, floor, isnan, log10
+from math import isnan
 from typing import Final
 
-from replicated_exchange.arguments import UNIT
 from replicated_exchange.bars.layout import PRICES
 from replicated_exchange.bars.records import Records
 
@@ -15,37 +13,61 @@ _SMALLEST, _LARGEST = 1e-18, 1e18
 _LARGEST_REPAIR: Final = 1.25
 """Vendors take the open and the close from auctions that their high and low may not include."""
 _WIDE_BAR: Final = 5
-_HIGHEST: Final = 190_000
-"""It leaves room for the asks below the exchange's highest price."""
-_EXACT_ENOUGH: Final = 50_000
-"""From this many units on, rounding changes a price by at most a tenth of a basis point."""
-_FINE, _TOO_FINE = 0.01, 0.001
-"""Below these prices, rounding to 0.0001 can make a move of 1 % and of 10 %."""
+_NO_VOLUME: Final = -1
+"""Interactive Brokers writes it for bars of quotes."""
 
 
 def check_numbers(records: Records) -> None:
     """Make missing values 0, and remove empty rows and columns. Raises BarsError."""
-    for name in (*PRICES, "volume", "adjusted", "split"):
-        for at, value in enumerate(records.columns.get(name, ())):
-            if value and not _SMALLEST < value < _LARGEST:
-                if not isnan(value):
-                    what, part = (
-                        ("adjusted close", "column") if name == "adjusted" else (name, "row")
-                    )
-                    raise records.error(
-                        at,
-                        f"the {what} cannot be {value:g}: correct it, or remove the {part}",
-                    )
-                records[name][at] = 0
+    for name in (*PRICES, "adjusted", "split"):
+        _clear_missing(records, name)
     empty = [at for at, close in enumerate(records["close"]) if not close]
     records.leave_out("rows_without_close", empty, "rows without a closing price")
     if not any(records.columns.get("adjusted", ())):
         records.columns.pop("adjusted", None)
-    if not any(records.columns.setdefault("volume", array("d", [0]) * len(records))):
+    _check_volumes(records)
+
+
+def _clear_missing(records: Records, name: str) -> list[int]:
+    """Return the rows that lack the value."""
+    column, missing = records.columns.get(name, ()), []
+    for at in [at for at, each in enumerate(column) if each and not _SMALLEST < each < _LARGEST]:
+        if not isnan(column[at]) and (name, column[at]) != ("volume", _NO_VOLUME):
+            what, part = ("adjusted close", "column") if name == "adjusted" else (name, "row")
+            raise records.error(
+                at, f"the {what} cannot be {column[at]:g}: correct it, or remove the {part}"
+            )
+        records[name][at] = 0
+        missing.append(at)
+    return missing
+
+
+def _check_volumes(records: Records) -> None:
+    has_column, vendor = "volume" in records.columns, records.layout.vendor
+    records.columns.setdefault("volume", array("d", [0]) * len(records))
+    missing = _clear_missing(records, "volume")
+    if not any(records["volume"]):
+        cause = "" if has_column else " in a column of a known name"
         records.note(
             "no_volumes",
-            "The bars have no volume, so the depth of the market is assumed. For a realistic "
-            "depth, add a column Volume.",
+            f"The bars have no volume{cause}, so the depth of the market is assumed in all "
+            f"{len(records):,} of them. To derive it from the trading, give the shares in a column "
+            "Volume.",
+        )
+        return
+    records.note_rows(
+        "missing_volumes",
+        missing,
+        "A bar whose volume is missing counts as a bar without trades",
+        "Fill in the volume, or remove the column.",
+        is_warning=True,
+    )
+    if vendor.lot > 1:
+        records.columns["volume"] = array("d", (each * vendor.lot for each in records["volume"]))
+        records.note(
+            "assumed_lot",
+            f"The volumes are read as lots of {vendor.lot} shares, as {vendor.name} writes them. "
+            "If they are shares, name their column Shares Traded.",
         )
 
 
@@ -92,37 +114,3 @@ def repair_ranges(records: Records) -> None:
         f"A high is over {_WIDE_BAR} times its low, which may be an error",
         "If it is one, correct or remove the row.",
     )
-
-
-def in_units(records: Records) -> list[Iterator[int]]:
-    """The four prices in 1/10,000, and the volumes in shares. Raises BarsError."""
-    lowest, highest = min(records["low"]), max(records["high"])
-    most = floor(log10(_HIGHEST / highest))
-    needs_digits = lowest < _FINE and _is_rounded(records, UNIT)
-    power = min(most, ceil(-log10(lowest)) if needs_digits else 0)
-    scale = 10.0**power
-    if (power or needs_digits) and lowest * scale < _TOO_FINE:
-        raise records.error(
-            records["low"].index(lowest),
-            f"the prices range from {lowest:g} here to {highest:g} in "
-            f"{records.place(records['high'].index(highest))}, which no unit fits between "
-            f"{_TOO_FINE} and {_HIGHEST:,}: use a shorter period",
-        )
-    if power:
-        verb, opposite = ("multiplied", "divided") if power > 0 else ("divided", "multiplied")
-        records.note(
-            "scaled_prices",
-            f"Prices are {verb} and volumes {opposite} by {10 ** abs(power):,}, to fit the "
-            "exchange's range of prices.",
-        )
-    units = scale * UNIT
-    if lowest * units < _EXACT_ENOUGH and _is_rounded(records, units):
-        records.note("rounded_prices", "Prices are rounded to 0.0001.")
-    volumes = (round(min(each / scale, _LARGEST)) or int(each > 0) for each in records["volume"])
-    return [*((round(each * units) for each in records[name]) for name in PRICES), volumes]
-
-
-def _is_rounded(records: Records, units: float) -> bool:
-    """True if rounding changes a price by more than a tenth of a basis point."""
-    prices = (each * units for name in PRICES for each in records[name])
-    return any(abs(round(each) - each) > each / _EXACT_ENOUGH / 2 for each in prices)

@@ -4,20 +4,24 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from datetime import tzinfo
-from itertools import combinations, pairwise
+from itertools import combinations, pairwise, repeat
 from os import PathLike, fsdecode
 from pathlib import Path
 from typing import Any, Final, Protocol, TypeAlias
 from zoneinfo import ZoneInfo
 
-from replicated_exchange.bars import prices
+from replicated_exchange.bars import prices, units
+from replicated_exchange.bars.caveats import Caveat
 from replicated_exchange.bars.cells import DAY_FIRST, MONTH_FIRST
+from replicated_exchange.bars.layout import PRICES
 from replicated_exchange.bars.records import MOST_BARS, Records, records_of
-from replicated_exchange.bars.series import DAY_S, Bar, BarsError, Series
+from replicated_exchange.bars.series import DAY_S, BarsError, Exact, Series
 from replicated_exchange.bars.splits import Split, adjust, parse_split
 from replicated_exchange.bars.symbols import (
     DEFAULT_SYMBOL,
     checked_symbol,
+    full_symbol,
+    shortened,
     symbol_of_file,
     symbol_of_ticker,
 )
@@ -40,6 +44,15 @@ BarsSource: TypeAlias = _One | Sequence["BarsSource"] | Mapping[str, "BarsSource
 _SYMBOLS_SHOWN: Final = 10
 _NEAR: Final = 0.75
 """Long bars that are less than this share of their length apart overlap."""
+
+
+class _BySymbol(dict[str, Series]):
+    """A series is also found under the shortened form of its symbol."""
+
+    def __missing__(self, name: str) -> Series:
+        if (symbol := full_symbol(name, self)) is None:
+            raise KeyError(name)
+        return self[symbol]
 
 
 def read_bars(
@@ -65,13 +78,15 @@ def read_bars(
     for split in given:
         if split.ratio != 1 and not split.symbol and len(found) > 1:
             raise BarsError(f"name the instrument of the split, as in {min(found)}:{split.text}")
-    result, used = {}, set[Split]()
+    if zone and all(isinstance(x, Series) and str(x.zone) != str(zone) for x in found.values()):
+        raise BarsError("the bars are already read in another zone: give time_zone with the file")
+    result, used = _BySymbol(), set[Split]()
     for symbol in list(found):
         bars = found.pop(symbol)
         if isinstance(bars, Records):
             bars = _series(symbol, bars, zone, given, used)
         elif bars.symbol != symbol:
-            bars = Series(symbol, bars.zone, bars.length_s, bars, bars.caveats)
+            bars = bars.copy(symbol)
         result[symbol] = bars
     for split in given:
         if split not in used:
@@ -81,6 +96,29 @@ def read_bars(
             )
     if any(each.length_s > DAY_S for each in result.values()):
         _check_long_bars(result)
+    return result
+
+
+def for_an_exchange(found: Mapping[str, Series]) -> dict[str, Series]:
+    """The series as a running exchange takes them: all prices within its range, and symbols of at
+    most eight characters. Raises BarsError."""
+    result: dict[str, Series] = {}
+    for symbol, series in found.items():
+        short = shortened(symbol)
+        if short != symbol and full_symbol(short, found) is None:
+            raise BarsError(
+                f"an exchange shortens {symbol} and another symbol to {short}: name each with "
+                "--bars SYMBOL=FILE (in Python: a dict by symbol)"
+            )
+        result[short] = units.fitted(series, range(len(series)))
+        if short != symbol:
+            result[short] = result[short].copy(short)
+            text = (
+                f"{symbol} trades as {short}, because a symbol on an exchange has at most eight "
+                "characters. To choose another, write --bars SYMBOL=FILE (in Python: a dict by "
+                "symbol)."
+            )
+            result[short].add(Caveat("shortened_symbol", short, 1, text, is_warning=True))
     return result
 
 
@@ -160,10 +198,11 @@ def _instruments(
     only = symbols[0] if len(symbols) == len(parts) == 1 else ""
     for name, part in parts:
         if isinstance(part, Series):
-            named: list[_Named] = [(name or part.symbol, f"the series {part.symbol}", part)]
+            symbol = _as_selected(name or part.symbol, symbols)
+            named: list[_Named] = [(symbol, f"the series {part.symbol}", part)]
         else:
             room = MOST_BARS - sum(map(len, found.values()))
-            named = _of_table(part, name, only, symbols, dates, room)
+            named = _of_table(part, _as_selected(name, symbols), only, symbols, dates, room)
         for symbol, origin, bars in named:
             if symbol in found:
                 raise BarsError(
@@ -183,6 +222,11 @@ def _instruments(
     return {symbol: found[symbol] for symbol in symbols or found}
 
 
+def _as_selected(symbol: str, selected: Sequence[str]) -> str:
+    """An instrument that the user selects by its shortened symbol goes by that one."""
+    return shortened(symbol) if symbol not in selected and shortened(symbol) in selected else symbol
+
+
 _Named: TypeAlias = tuple[str, str, Records | Series | None]
 """A symbol, its origin for messages, and its bars if they were read."""
 
@@ -191,10 +235,13 @@ def _of_table(
     table: Table, name: str, only: str, symbols: list[str], dates: str | None, room: int
 ) -> list[_Named]:
     def symbol_of(ticker: str) -> str:
+        if ticker and ticker in (name, *symbols):
+            return ticker
         if ticker:
-            return ticker if ticker in (name, *symbols) else symbol_of_ticker(ticker)
-        is_file = isinstance(table, FileTable)
-        return only or (symbol_of_file(Path(table.name).name) if is_file else DEFAULT_SYMBOL)
+            return _as_selected(symbol_of_ticker(ticker), (name, *symbols))
+        if only or not isinstance(table, FileTable):
+            return only or DEFAULT_SYMBOL
+        return _as_selected(symbol_of_file(Path(table.name).name), symbols)
 
     def is_wanted(ticker: str) -> bool:
         return not symbols or (name or symbol_of(ticker)) in symbols
@@ -221,6 +268,9 @@ def _series(
     times = times_of(records, zone)
     prices.repair_ranges(records)
     used |= adjust(records, symbol, times.days, splits)
-    spans = ((each * 10**9 for each in column) for column in (times.starts_s, times.ends_s))
-    bars = map(Bar, *spans, *prices.in_units(records), strict=False)
-    return Series(symbol, times.zone, times.length_s, bars, records.caveats)
+    spans = (map((10**9).__mul__, column) for column in (times.starts_s, times.ends_s))
+    bars = zip(*spans, *[repeat(0)] * len(Exact._fields), strict=False)
+    series = Series(symbol, times.zone, times.length_s, bars, records.caveats)
+    series.fits_zone = times.fits_zone
+    units.set_prices(series, Exact(*(records[name] for name in (*PRICES, "volume"))))
+    return series

@@ -25,8 +25,10 @@ _ANNOUNCEMENT: Final = re.compile(r"(?i)\d\s*(dividend|stock splits?)\s*$")
 class Records:
     """One instrument. The columns are `line`, `clock_s`, `offset_s` and the layout's values."""
 
-    def __init__(self, table: Table, layout: Layout, columns: dict[str, array[float]]) -> None:
-        self.table, self.layout, self.columns = table, layout, columns
+    def __init__(
+        self, table: Table, layout: Layout, ticker: str, columns: dict[str, array[float]]
+    ) -> None:
+        self.table, self.layout, self.ticker, self.columns = table, layout, ticker, columns
         self.caveats = [each._replace(cases=len(self)) for each in layout.caveats]
 
     def __len__(self) -> int:
@@ -48,7 +50,13 @@ class Records:
         self.caveats.append(Caveat(kind, "", cases or len(self), text, is_warning))
 
     def note_rows(
-        self, kind: str, rows: Sequence[int], fact: str, remedy: str = "", is_warning: bool = False
+        self,
+        kind: str,
+        rows: Sequence[int],
+        fact: str,
+        remedy: str = "",
+        *,
+        is_warning: bool = False,
     ) -> None:
         """Add a caveat that applies to these rows, if there are any."""
         if rows:
@@ -81,6 +89,8 @@ def records_of(
         with closing(table.rows()) as rows:
             head = list(islice(rows, HEAD_ROWS))
             layout = layout_of(table, head)
+            if layout.symbol is None and layout.name is not None and _has_several(table, layout):
+                layout.symbol = layout.name
             headers = [row for _, row in head[: layout.first_row]]
             body = (row for row in chain(head, rows) if row[1] not in headers)
             try:
@@ -89,6 +99,14 @@ def records_of(
                 continue
         break
     _settle_doubts(table, layout, cells)
+    if table.is_first_page:
+        layout.note(
+            "incomplete_file",
+            f"{table.name} is only one page of Alpaca's answer, because it has a next_page_token. "
+            "Later bars, and perhaps whole symbols, are missing. Download all pages, for example "
+            "with alpaca-py, and pass their DataFrame or CSV file.",
+            is_warning=True,
+        )
     records: dict[str, Records | None] = dict.fromkeys(found)
     for symbol in records:
         if values := found.pop(symbol):
@@ -99,8 +117,21 @@ def records_of(
                 *(layout.values.get(symbol) or layout.values[""]),
             ]
             columns = {name: values[at :: len(names)] for at, name in enumerate(names)}
-            records[symbol] = Records(table, layout, columns)
+            records[symbol] = Records(table, layout, symbol, columns)
     return records
+
+
+def _has_several(table: Table, layout: Layout) -> bool:
+    """True if two names share a time. Otherwise the names may be those of one company."""
+    times = [at for at in (layout.time, layout.clock) if at is not None]
+    names: dict[tuple[str, ...], str] = {}
+    with closing(table.rows()) as rows:
+        for _, row in islice(rows, layout.first_row, MOST_BARS):
+            if layout.name is not None and len(row) > max(layout.name, *times):
+                name = row[layout.name].strip()
+                if names.setdefault(tuple(row[at] for at in times), name) != name:
+                    return True
+    return False
 
 
 def _values(
@@ -154,7 +185,7 @@ def _time_cell(row: list[str], layout: Layout) -> str:
         return row[layout.time]
     clock = row[layout.clock].strip() or "0"
     if clock.isdecimal():  # a spreadsheet drops the zeros in front, and Stooq always has seconds
-        has_seconds = len(clock) > 4 or "per" in layout.headings
+        has_seconds = len(clock) > 4 or layout.vendor.has_seconds
         clock = clock.zfill(6) if has_seconds else f"{clock:0>4}00"
     return f"{row[layout.time].removesuffix('.0')} {clock}"
 
@@ -163,18 +194,18 @@ def _settle_doubts(table: Table, layout: Layout, cells: Cells) -> None:
     """Refuse a cell with two readings, unless the kind of the file decides."""
     if cells.order.doubt:
         line, cell = cells.order.doubt
-        if "closelast" not in layout.headings:
+        if not layout.vendor.has_month_first:
             raise table.error(
                 f"{cell!r} may start with the day or with the month, and no other date shows "
                 "which: add --bars-dates day-first or month-first (in Python: "
-                'read_bars(..., dates="day-first"))',
+                'dates="day-first")',
                 line,
             )
         text = (
-            f"{cell} is read with the month first, as Nasdaq writes it. If that is wrong, add "
+            f"{cell} is read with the month first, as {layout.vendor.name} writes it. If that is wrong, add "
             '--bars-dates day-first (in Python: dates="day-first").'
         )
-        layout.caveats.append(Caveat("assumed_dates", "", 0, text))
+        layout.note("assumed_dates", text)
     if cells.mark.doubt:
         line, cell = cells.mark.doubt
         is_plain = "." in cell and (table.delimiter == "," or "tickvol" in layout.headings)
@@ -189,4 +220,4 @@ def _settle_doubts(table: Table, layout: Layout, cells: Cells) -> None:
                 f"The comma in {cell} is read as a thousands separator. If it marks decimals, "
                 f"write {cell}0."
             )
-            layout.caveats.append(Caveat("assumed_separator", "", 0, text))
+            layout.note("assumed_separator", text)

@@ -20,6 +20,7 @@ from typing import Final, NamedTuple
 from replicated_exchange.bars.layout import PRICES
 from replicated_exchange.bars.records import Records
 from replicated_exchange.bars.series import BarsError
+from replicated_exchange.bars.symbols import names_of
 from replicated_exchange.bars.times import date_of
 
 _SETTING: Final = re.compile(
@@ -30,7 +31,7 @@ _SMALL: Final = log(1.2)
 _SUSPECT: Final = log(1.8)
 _NEAR: Final = 0.03
 _NEWS_VOLUME: Final = 4
-"""News that halves or doubles a price multiplies the usual volume by more. A split does not."""
+"""News that doubles a price multiplies the usual volume by more. A split does not."""
 _USUAL_DAYS: Final = 20
 
 
@@ -58,18 +59,24 @@ def parse_split(text: object) -> Split:
 def adjust(records: Records, symbol: str, days: Sequence[int], given: list[Split]) -> set[Split]:
     """Express all bars in the shares of the last. Return the statements that concern these bars.
     Raises BarsError."""
-    given = [each for each in given if each.symbol in ("", symbol.upper())]
+    given = [each for each in given if each.symbol in ("", *names_of(symbol.upper()))]
     used = {each for each in given if each.day is None}
     are_all_real = bool(used)
     firsts = [0, *(at for at, (a, b) in enumerate(pairwise(days), 1) if a != b)]
     spans = list(pairwise([*firsts, len(days)]))
-    volumes = [sum(records["volume"][first:end]) for first, end in spans]
+    of_bars = records["volume"]
+    volumes = [sum(of_bars[first:end]) for first, end in spans]
     factors = _apply_adjusted_close(records)
     is_adjusted = bool(factors) or "stocksplits" in records.layout.headings
     of_prices, of_volumes, real = {}, {}, []
+    opens, closes, listed = records["open"], records["close"], records.columns.get("split", ())
+    has_dates = any(each.day for each in given)
     for number, (at, end) in enumerate(spans[1:], 1):
+        jump = closes[at - 1] / opens[at]
+        step = factors[at] / factors[at - 1] if factors else 1
+        if abs(log(jump)) + abs(log(step)) < _SMALL and not (has_dates or any(listed[at:end])):
+            continue
         previous, day = date_of(days[at - 1]), date_of(days[at])
-        jump = records["close"][at - 1] / records["open"][at]
         stated = [each for each in given if each.day and previous < each.day <= day]
         used.update(stated)
         if len({each.ratio for each in stated}) > 1:
@@ -89,11 +96,7 @@ def adjust(records: Records, symbol: str, days: Sequence[int], given: list[Split
             records.note(
                 "unused_split", f"The prices show no split on {day}, so it is not applied.", 1
             )
-        if (
-            factors
-            and at not in of_prices
-            and abs(log(step := factors[at] / factors[at - 1])) > _SMALL
-        ):
+        if at not in of_prices and abs(log(step)) > _SMALL:
             if "split" in records.columns:  # without a listed split, the step is a large dividend
                 is_raw = _is_nearer(step, ratio)
             else:  # beside unadjusted prices, Yahoo has adjusted volumes, and others do not
@@ -108,17 +111,16 @@ def adjust(records: Records, symbol: str, days: Sequence[int], given: list[Split
                 )
         if are_all_real or (stated and ratio == 1) or not _is_suspect(jump, is_adjusted):
             continue
-        if (
-            at in of_prices
-            or not 0 < _NEWS_VOLUME * max(jump, 1) * median(before) < volumes[number]
-        ):
+        if at in of_prices or not 0 < _volume_of_news(jump) * median(before) < volumes[number]:
             raise _refusal(records, at, f"{symbol}:{day}")
         real.append(at)
     records.note_rows(
         "assumed_move",
         real,
         "A jump of the size of a split is taken as real, because of its high volume",
-        "If it is a split, give its ratio with --split DATE=NEW:OLD (in Python: splits).",
+        "If it is a split, give its ratio with --split DATE=NEW:OLD. If it is real, confirm that "
+        "with --split DATE=none (in Python: splits).",
+        is_warning=True,
     )
     _multiply_before(records, PRICES, {at: 1 / ratio for at, ratio in of_prices.items()})
     _multiply_before(records, ["volume"], of_volumes)
@@ -158,6 +160,12 @@ def _is_suspect(jump: float, is_adjusted: bool) -> bool:
     return abs(log(jump)) > _SUSPECT or (not is_adjusted and abs(log(jump / 1.5)) < _NEAR)
 
 
+def _volume_of_news(jump: float) -> float:
+    """The multiple of the usual volume above which a jump is real. It grows with the jump. A split
+    multiplies the volume by itself, so a fall needs more than a rise."""
+    return _NEWS_VOLUME * max(jump, 1 / jump / 2, 1)
+
+
 def _text(ratio: float) -> str:
     return "3:2" if ratio == 1.5 else f"{ratio:.4g}:1" if ratio > 1 else f"1:{1 / ratio:.4g}"
 
@@ -171,7 +179,8 @@ def _refusal(records: Records, at: int, when: str) -> BarsError:
         at,
         f"the price jumps from {close:g} to {first:g} overnight, which looks like a split. If it "
         f"is one, use adjusted prices or give its ratio, as in --split {split}. If the move is "
-        f'real, add --split {when}=none (in Python: read_bars(..., splits=["{split}"]))',
+        f"real, add --split {when}=none, or --split none if all jumps are real (in Python: "
+        f'splits=["{split}"] or splits="none")',
     )
 
 

@@ -1,14 +1,16 @@
-"""Symbols for the exchange, from the tickers and file names of vendors. Pure."""
+"""Symbols from the tickers and file names of vendors. Pure."""
 
 from __future__ import annotations
 
 import re
+from collections.abc import Iterable
 from typing import Final
 
 from replicated_exchange.bars.series import BarsError
 
 DEFAULT_SYMBOL: Final = "STOCK"
-_LONGEST: Final = 8
+LONGEST: Final = 32
+_LONGEST_ON_EXCHANGE: Final = 8
 _NOT_A_TICKER: Final = re.compile(
     r"(?i)histor.*|data|bars|candles|prices?|quotes|stocks?|ohlcv?|table|download|export|volume"
     r"|daily|day|week(ly)?|month(ly)?|hourly|min(utes?)?|intraday|\d+[a-z]*"
@@ -16,21 +18,40 @@ _NOT_A_TICKER: Final = re.compile(
 )
 
 
+def is_symbol(text: str) -> bool:
+    """Whether a backtest on bars accepts the symbol."""
+    return bool(re.fullmatch(f"[!-~]{{1,{LONGEST}}}", text))
+
+
 def checked_symbol(symbol: object) -> str:
     """A symbol that the user has chosen. Raises BarsError."""
-    if isinstance(symbol, str) and re.fullmatch(f"[!-~]{{1,{_LONGEST}}}", symbol):
+    if isinstance(symbol, str) and is_symbol(symbol):
         return symbol
     raise BarsError(
-        f"{symbol!r} is not a symbol: give 1 to {_LONGEST} ASCII characters without blanks"
+        f"{symbol!r} is not a symbol: give 1 to {LONGEST} ASCII characters without blanks"
     )
+
+
+def shortened(symbol: str) -> str:
+    """The symbol on an exchange: RELIANCE.NS is RELIANCE, and BAJAJ-AUTO is BAJAJAUT."""
+    if len(symbol) <= _LONGEST_ON_EXCHANGE:
+        return symbol
+    return symbol.partition(".")[0].replace("-", "")[:_LONGEST_ON_EXCHANGE] or DEFAULT_SYMBOL
+
+
+def names_of(symbol: str) -> tuple[str, str]:
+    return symbol, shortened(symbol)
+
+
+def full_symbol(name: str, symbols: Iterable[str]) -> str | None:
+    """The symbol that is shortened to `name`, if there is exactly one."""
+    found = [each for each in symbols if shortened(each) == name]
+    return found[0] if len(found) == 1 else None
 
 
 def symbol_of_ticker(ticker: str) -> str:
     """`aapl.us` and `NASDAQ:AAPL` are AAPL, `^GSPC` is GSPC, and `BTC/USD` is BTCUSD."""
-    symbol = re.sub(r"^.*:|\.US$|=X$|[^A-Z0-9.-]", "", ticker.upper())
-    if len(symbol) > _LONGEST:
-        symbol = symbol.partition(".")[0].replace("-", "")
-    return symbol[:_LONGEST] or DEFAULT_SYMBOL
+    return re.sub(r"^.*:|\.US$|=X$|[^A-Z0-9.-]", "", ticker.upper())[:LONGEST] or DEFAULT_SYMBOL
 
 
 def symbol_of_file(name: str) -> str:

@@ -21,6 +21,7 @@ Row: TypeAlias = tuple[int, list[str]]
 HEAD_ROWS: Final = 30
 """The header is among the first rows."""
 LARGEST_JSON_BYTES: Final = 16 << 20
+_CELLS_AT_ONCE: Final = 1_024
 _FOREIGN: Final = (
     (rb"PK\x03\x04|\xd0\xcf\x11\xe0", "a zip archive or a workbook: unpack it, or save it as CSV"),
     (rb"7z\xbc\xaf|.{257}ustar", "an archive: unpack it"),
@@ -35,6 +36,8 @@ class Table:
 
     row_word = "line"
     delimiter = ","
+    is_first_page = False
+    """True if the table states that more rows follow elsewhere."""
 
     def __init__(self, name: str) -> None:
         self.name = name
@@ -67,11 +70,18 @@ class FrameTable(Table):
             names = ["" if name in frame.columns else name or "" for name in frame.index.names]
             for level in range(frame.columns.nlevels):
                 yield 0, [*map(str, chain(names, frame.columns.get_level_values(level)))]
-            values = frame.itertuples(name=None)
-            if len(names) > 1:
-                values = ((*index, *rest) for index, *rest in values)
+            levels = map(frame.index.get_level_values, range(len(names)))
+            columns = (column for _, column in frame.items())
+            values = zip(*map(_cells_of, chain(levels, columns)), strict=True)
         for number, row in enumerate(values, 1):
             yield number, [*map(str, row)]
+
+
+def _cells_of(column: Any) -> Iterator[object]:
+    """The values of a column or index of pandas. Its own class of times is slow to print."""
+    for first in range(0, len(column), _CELLS_AT_ONCE):
+        part = column.array[first : first + _CELLS_AT_ONCE]
+        yield from part.to_pydatetime() if hasattr(part, "to_pydatetime") else part.tolist()
 
 
 class FileTable(Table):
@@ -113,7 +123,7 @@ class FileTable(Table):
 
     def _csv_rows(self, lines: Iterator[str]) -> Iterator[Row]:
         head = list(islice(lines, HEAD_ROWS))
-        self.delimiter = max("\t;|,", key=lambda each: sum(line.count(each) > 3 for line in head))
+        self.delimiter = _delimiter_of(head)
         reader = csv.reader(chain(head, lines), delimiter=self.delimiter, skipinitialspace=True)
         line = 1
         try:
@@ -137,13 +147,23 @@ class FileTable(Table):
             bars = answer["bars"] or []
             by_symbol = bars if isinstance(bars, dict) else {answer.get("symbol", ""): bars}
             rows = [
-                [str(symbol), *(str(bar[key]) for key in "tohlcv")]
+                [str(symbol), *(str(bar[key]) for key in "tohlcv"), "", ""]
                 for symbol, of_symbol in by_symbol.items()
                 for bar in of_symbol
             ]
         except (ValueError, LookupError, TypeError, RecursionError) as error:
             raise self.error("it is JSON, but not a whole answer of Alpaca: use CSV") from error
-        return enumerate([["symbol", *"tohlcv"], *rows])
+        self.is_first_page = bool(answer.get("next_page_token"))
+        return enumerate([["symbol", *"tohlcv", "n", "vw"], *rows])
+
+
+def _delimiter_of(lines: list[str]) -> str:
+    """A bar has at least five cells. Shorter rows count only so that the refusal is right."""
+    for fewest in (4, 1):
+        counts = {each: sum(line.count(each) >= fewest for line in lines) for each in "\t;|,"}
+        if any(counts.values()):
+            return max(counts, key=counts.__getitem__)
+    return ","
 
 
 def _encoding_by_mark(head: bytes) -> str:

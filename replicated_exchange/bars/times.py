@@ -16,18 +16,28 @@ from replicated_exchange.bars.cells import EPOCH, NO_OFFSET
 from replicated_exchange.bars.layout import PRICES
 from replicated_exchange.bars.records import Records
 from replicated_exchange.bars.series import DAY_S
+from replicated_exchange.bars.sessions import (
+    HOUR_S,
+    US_EXTENDED,
+    US_REGULAR,
+    cut_sessions,
+    looks_american,
+    usual_session,
+)
+from replicated_exchange.bars.vendors import NEW_YORK, Label
 
 _ZONES: Final = (
-    *("America/New_York", "America/Chicago", "America/Los_Angeles", "America/Sao_Paulo"),
+    *(NEW_YORK, "America/Chicago", "America/Los_Angeles", "America/Sao_Paulo"),
     *("Europe/Berlin", "Europe/London", "Europe/Athens", "Europe/Istanbul", "Africa/Johannesburg"),
     *("Asia/Dubai", "Asia/Kolkata", "Asia/Bangkok", "Asia/Hong_Kong", "Asia/Tokyo"),
     *("Australia/Sydney", "Pacific/Auckland"),
 )
-"""Tried in this order against the UTC offsets of a file. The first is the default."""
-_HOUR_S, _HALF_HOUR_S, _QUARTER_S = 3_600, 1_800, 900
-_OPEN_S, _CLOSE_S = 34_200, 57_600
-_LONGEST_INTRADAY_S: Final = 12 * _HOUR_S
-_FURTHEST_EAST_S: Final = 13 * _HOUR_S
+"""Tried in this order against the UTC offsets of a file."""
+_NAME_THE_ZONE: Final = "give the market's zone with --bars-time-zone (in Python: time_zone)"
+_HALF_HOUR_S, _QUARTER_S = 1_800, 900
+_FIRST_NOON: Final = datetime(1970, 1, 1, 12)
+_LONGEST_INTRADAY_S: Final = 12 * HOUR_S
+_FURTHEST_EAST_S: Final = 13 * HOUR_S
 _PERIODS: Final = {range(6, 9): 7, range(27, 34): 30, range(88, 95): 91, range(362, 369): 365}
 """The days of a long bar, by the days between two of them."""
 _QUIET_DAYS: Final = 5
@@ -42,6 +52,7 @@ class Times(NamedTuple):
     days: Sequence[int]
     starts_s: Sequence[int]
     ends_s: Sequence[int]
+    fits_zone: bool = True
 
 
 def date_of(day: int) -> date:
@@ -89,23 +100,23 @@ def _sort(records: Records) -> array[int]:
     return _stamps(records)
 
 
-def _zone_of(records: Records, stamps: Sequence[int]) -> tzinfo:
+def _zone_of_offsets(records: Records, stamps: Sequence[int]) -> tzinfo | None:
     """The zone that has the offsets of the records. UTC does not indicate a market."""
     step = len(stamps) // 500 + 1
     samples = list(zip(stamps[::step], records["offset_s"][::step], strict=True))
-    if any(offset_s not in (0, NO_OFFSET) for _, offset_s in samples):
-        for zone in map(ZoneInfo, _ZONES):
-            if all(_offset_s(at // _QUARTER_S, zone) == offset_s for at, offset_s in samples):
-                if zone.key != _ZONES[0]:
-                    _note_zone(records, f"The market's zone is taken as {zone}, by the offsets.")
-                return zone
-        _note_zone(records, f"The market's zone is taken as {_ZONES[0]}, despite the offsets.")
-    return ZoneInfo(_ZONES[0])
+    if all(offset_s in (0, NO_OFFSET) for _, offset_s in samples):
+        return None
+    for zone in map(ZoneInfo, _ZONES):
+        if all(_offset_s(at // _QUARTER_S, zone) == offset_s for at, offset_s in samples):
+            if zone.key != NEW_YORK:
+                _note_zone(records, f"The market's zone is taken as {zone}, by the offsets.")
+            return zone
+    _note_zone(records, f"The market's zone is taken as {NEW_YORK}, despite the offsets.")
+    return ZoneInfo(NEW_YORK)
 
 
 def _note_zone(records: Records, fact: str) -> None:
-    remedy = "If that is wrong, give the zone with --bars-time-zone (in Python: time_zone)."
-    records.note("assumed_zone", f"{fact} {remedy}")
+    records.note("assumed_zone", f"{fact} If that is wrong, {_NAME_THE_ZONE}.")
 
 
 @lru_cache(maxsize=128)
@@ -128,10 +139,10 @@ def _time_s(clock_s: int, zone: tzinfo) -> int:
 def _daily(records: Records, stamps: Sequence[int], zone: tzinfo | None) -> Times:
     if mode(clock_s % DAY_S for clock_s in records["clock_s"]) == 0 and any(records["offset_s"]):
         days = [int(clock_s // DAY_S) for clock_s in records["clock_s"]]
-        zone = zone or _zone_of(records, stamps)
+        zone = zone or _zone_of_offsets(records, stamps)
     else:
         days = _days_of_times(records, stamps, zone)
-        zone = zone or ZoneInfo(_ZONES[0])
+    zone = zone or ZoneInfo(NEW_YORK)
     for at, (before, day) in enumerate(pairwise(days), 1):
         if day <= before:
             raise records.error(
@@ -150,10 +161,9 @@ def _daily(records: Records, stamps: Sequence[int], zone: tzinfo | None) -> Time
             "sparse_bars", f"The bars are usually {gap} days apart, but each counts as one day."
         )
         length = 1
-    starts_s, ends_s = (
-        array("q", (_time_s(day * DAY_S + at_s, zone) for day in days))
-        for at_s in (_OPEN_S, _CLOSE_S)
-    )
+    offsets = (zone.utcoffset(_FIRST_NOON + timedelta(day)) or timedelta() for day in days)
+    bases_s = [day * DAY_S - int(x.total_seconds()) for day, x in zip(days, offsets, strict=True)]
+    starts_s, ends_s = (array("q", map(at_s.__add__, bases_s)) for at_s in US_REGULAR)
     return Times(zone, length * DAY_S, days, starts_s, ends_s)
 
 
@@ -175,40 +185,119 @@ def _days_of_times(records: Records, stamps: Sequence[int], zone: tzinfo | None)
     return written
 
 
-def _intraday(records: Records, stamps: array[int], zone: tzinfo | None, length_s: int) -> Times:
+def _intraday(records: Records, stamps: array[int], given: tzinfo | None, length_s: int) -> Times:
+    vendor, is_local = records.layout.vendor, _has_local_times(records)
+    zone = given or _zone_of_offsets(records, stamps)
+    declared = "" if zone else vendor.market_zone(records.ticker)
+    is_guess = not zone and (not declared or (is_local and not vendor.clock_zone))
+    zone = zone or ZoneInfo(declared or vendor.clock_zone or NEW_YORK)
+    times_s = stamps
+    if is_local:
+        times_s = _times_s(
+            records, stamps, ZoneInfo(vendor.clock_zone) if vendor.clock_zone else zone
+        )
+    starts_s, ends_s = _spans(records, times_s, zone, length_s)
+    clocks_s = array("q", (_clock_s(each, zone) for each in starts_s))
+    if is_local and vendor.clock_zone:
+        records.note(
+            "vendor_zone",
+            f"The times are read as {vendor.clock_zone}, as {vendor.name} writes them. If the file "
+            "has other times, keep only the columns of symbol, time, prices and volume.",
+        )
+    fits_zone = True
+    if not given and str(zone) == NEW_YORK:
+        fits_zone = _check_us_hours(records, clocks_s, length_s, is_guess, bool(declared))
+    elif is_guess:
+        _note_zone(records, f"The market's zone is taken as {zone}.")
+    if fits_zone and (cuts := cut_sessions(clocks_s, length_s)):
+        records.note(
+            "session_mismatch",
+            f"Midnight in {zone} divides {cuts:,} of the sessions, so day orders and auctions end "
+            f"within them. To keep each session whole, {_NAME_THE_ZONE}.",
+            cuts,
+            is_warning=True,
+        )
+    days = array("q", (each // DAY_S for each in clocks_s))
+    return Times(zone, length_s, days, starts_s, ends_s, fits_zone)
+
+
+def _has_local_times(records: Records) -> bool:
+    """True if the times have no offsets. Raises BarsError if only some have one."""
     offsets_s = records["offset_s"]
-    is_local = NO_OFFSET in offsets_s
-    if is_local and max(offsets_s) != NO_OFFSET:
+    if NO_OFFSET in offsets_s and max(offsets_s) != NO_OFFSET:
         raise records.error(
             offsets_s.index(NO_OFFSET), "the time has no UTC offset, but others have one: add it"
         )
-    if is_local and not zone:
-        _note_zone(records, f"The times have no zone, and are read as {_ZONES[0]}.")
-    zone = zone or _zone_of(records, stamps)
-    times_s = array("q", (_time_s(each, zone) for each in stamps)) if is_local else stamps
-    clocks_s = array("q", (_clock_s(each, zone) for each in times_s))
-    if is_local and clocks_s != stamps:
-        raise records.error(
-            next(at for at, each in enumerate(stamps) if each != clocks_s[at]),
-            f"the time does not exist in {zone}, where daylight saving time starts then: name the "
-            'zone, as in --bars-time-zone UTC (in Python: read_bars(..., time_zone="UTC"))',
-        )
-    are_ends = records.layout.has_end_times
-    if are_ends is None and (are_ends := _look_like_ends(clocks_s, length_s)):
+    return NO_OFFSET in offsets_s
+
+
+def _times_s(records: Records, clocks_s: array[int], zone: tzinfo) -> array[int]:
+    times_s = array("q", (_time_s(each, zone) for each in clocks_s))
+    for at, time_s in enumerate(times_s):
+        if _clock_s(time_s, zone) != clocks_s[at]:
+            raise records.error(
+                at,
+                f"the time does not exist in {zone}, where daylight saving time starts then: name "
+                'the zone, as in --bars-time-zone UTC (in Python: time_zone="UTC")',
+            )
+    return times_s
+
+
+def _spans(
+    records: Records, times_s: array[int], zone: tzinfo, length_s: int
+) -> tuple[array[int], array[int]]:
+    """The starts and the ends of the bars."""
+    label = records.layout.label
+    if label is Label.UNKNOWN and _look_like_ends((_clock_s(x, zone) for x in times_s), length_s):
+        label = Label.END
         records.note(
             "assumed_ends",
             "The times are read as the ends of the bars, because days start one bar after a full "
             "or half hour and end on one. If they are starts, name their column Start.",
         )
-    days = array("q", ((each - bool(are_ends)) // DAY_S for each in clocks_s))
-    if are_ends:
-        starts_s = map(
-            max, (each - length_s for each in times_s), chain([0], times_s), strict=False
-        )
-        return Times(zone, length_s, days, array("q", starts_s), times_s)
+    if label is Label.END or (label is Label.END_IF_HOURLY and length_s >= HOUR_S):
+        earliest_s: Iterable[int] = chain([0], times_s)
+        if label is Label.END_IF_HOURLY and str(zone) == NEW_YORK:
+            earliest_s = map(max, earliest_s, (_opening_s(x, zone) for x in times_s), strict=False)
+        starts_s = map(max, (each - length_s for each in times_s), earliest_s, strict=False)
+        return array("q", starts_s), times_s
     following_s = chain(islice(times_s, 1, None), [times_s[-1] + length_s])
     ends_s = map(min, (each + length_s for each in times_s), following_s, strict=False)
-    return Times(zone, length_s, days, times_s, array("q", ends_s))
+    return times_s, array("q", ends_s)
+
+
+def _opening_s(end_s: int, zone: tzinfo) -> int:
+    """09:30 of the day, where the hour that ends at 10:00 starts. It is 0 for an earlier end."""
+    since_s = _clock_s(end_s, zone) % DAY_S - US_REGULAR.start_s
+    return end_s - since_s if since_s > 0 else 0
+
+
+def _check_us_hours(
+    records: Records, clocks_s: Sequence[int], length_s: int, is_guess: bool, is_declared: bool
+) -> bool:
+    """Return whether the bars fit New York's trading day. The vendor's word outweighs their shape,
+    because a quiet share's day starts and ends at any time."""
+    session = usual_session(clocks_s, length_s)
+    if is_declared and not is_guess:
+        fits = US_EXTENDED.covers(session, length_s)
+    else:
+        fits = looks_american(session, length_s)
+    if not fits:
+        records.note(
+            "session_mismatch",
+            f"The {len(records):,} bars usually run from {session} in {NEW_YORK}, the assumed "
+            f"zone, which does not fit its session of {US_REGULAR}. Day orders end at midnight "
+            "there, and the auctions take the first and the last bar of each date. To place the "
+            f"bars correctly, {_NAME_THE_ZONE}.",
+            is_warning=True,
+        )
+    elif is_guess:
+        _note_zone(
+            records,
+            f"The times name no market, so its zone is taken as {NEW_YORK}, with a session from "
+            f"{US_REGULAR}.",
+        )
+    return fits
 
 
 def _look_like_ends(clocks_s: Iterable[int], length_s: int) -> bool:
@@ -216,5 +305,5 @@ def _look_like_ends(clocks_s: Iterable[int], length_s: int) -> bool:
     days = (list(day) for _, day in groupby(clocks_s, lambda each: each // DAY_S))
     spans = [(day[0] % DAY_S, day[-1] % DAY_S) for day in days]
     first_s, last_s = mode(first for first, _ in spans), mode(last for _, last in spans)
-    is_session = last_s - first_s >= 4 * _HOUR_S
+    is_session = last_s - first_s >= 4 * HOUR_S
     return is_session and first_s % _HALF_HOUR_S == length_s and last_s % _HALF_HOUR_S == 0

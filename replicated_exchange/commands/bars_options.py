@@ -30,16 +30,18 @@ class BarFiles:
     def paths(self) -> list[Path]:
         return [path for _, path in self.files]
 
-    def read(self, symbols: Sequence[str] = ()) -> dict[str, Series]:
-        """Like `read_bars`, but a refusal ends the command with its sentence."""
-        from replicated_exchange.bars.reading import BarsSource, read_bars
+    def read(self, symbols: Sequence[str] = (), *, is_live: bool = False) -> dict[str, Series]:
+        """Like `read_bars`, but a refusal ends the command with its sentence. With `is_live`, the
+        bars are for a running exchange."""
+        from replicated_exchange.bars.reading import BarsSource, for_an_exchange, read_bars
         from replicated_exchange.bars.series import BarsError
 
         source: list[BarsSource] = [{name: path} if name else path for name, path in self.files]
         try:
-            return read_bars(
+            found = read_bars(
                 source, symbols, time_zone=self.time_zone, dates=self.dates, splits=self.splits
             )
+            return for_an_exchange(found) if is_live else found
         except BarsError as error:
             raise ExitWith(EXIT_USAGE, str(error)) from error
 
@@ -69,7 +71,7 @@ def bars_options(command: Callable[..., Any]) -> Callable[..., Any]:
     @click.option(
         "--bars-time-zone",
         metavar="ZONE",
-        help="Time zone of the market of --bars.  [default: America/New_York]",
+        help="Time zone of the market of --bars.  [default: by the file, or America/New_York]",
     )
     @click.option(
         "--bars-dates",
@@ -80,7 +82,8 @@ def bars_options(command: Callable[..., Any]) -> Callable[..., Any]:
         "--split",
         multiple=True,
         metavar="[SYMBOL:]DATE=NEW:OLD",
-        help="A split that --bars is not adjusted for. DATE=none marks a real move. Repeatable.",
+        help="A split that --bars is not adjusted for. DATE=none marks a real move, and none alone "
+        "marks all moves as real. Repeatable.",
     )
     @wraps(command)
     def with_bars(

@@ -159,7 +159,7 @@ def register(cli: click.Group) -> None:
         if bars is not None:
             if scenario or pace:
                 raise click.UsageError("--bars sets all prices: leave out --scenario and --pace")
-            series = bars.read(symbols)
+            series = bars.read(symbols, is_live=True)
             with reraised(ValueError, click.UsageError):
                 choice = bar_set_up.Choice.of(series, start, INTERVALS[bar_length or "1m"])
             for sentence in (f"{e.symbol}: {one}" for e in series.values() for one in e.notes):
