@@ -210,7 +210,7 @@ def load_reference_data(state: ExchangeState, command: LoadReferenceData) -> lis
     instruments, accounts, sessions = command.instruments, command.accounts, command.sessions
     if state.is_loaded:
         return []
-    problems = reference_data_problems(instruments, accounts, sessions)
+    problems = reference_data_problems(instruments, accounts, sessions, state.longest_symbol)
     assert not problems, (
         f"reference data in the log is wrong: {'; '.join(problems)}. It is the first log entry, "
         "so nothing has traded. Stop all processes, correct the configuration, move the "

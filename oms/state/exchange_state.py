@@ -87,7 +87,7 @@ from replicated_exchange.oms.state.price_protection import PriceProtection, Row
 from replicated_exchange.oms.state.price_protection_rules import NO_PROTECTION, ProtectionRules
 from replicated_exchange.oms.state.quarantine import Quarantine
 from replicated_exchange.oms.state.receivables import Receivables
-from replicated_exchange.oms.state.reference_data import Account, Instrument
+from replicated_exchange.oms.state.reference_data import LONGEST_SYMBOL, Account, Instrument
 from replicated_exchange.oms.state.repeats import Repeats
 from replicated_exchange.oms.state.restores import Restores
 from replicated_exchange.oms.state.routing import Routing
@@ -210,6 +210,7 @@ class ExchangeState:
     has_one_firm: bool = False  # follows from `accounts_of`, for the compiled core
     spellings: defaultdict[str, Spellings] = field(default_factory=lambda: defaultdict(Spellings))
     """An index of the names of each "account", "firm", "session" and "instrument"."""
+    longest_symbol: int = LONGEST_SYMBOL  # a backtest has no feed, and allows more
     operator: str = ""  # the submitter of the current command
     certificate: str = ""  # the names in the certificate with which it came
     reason: str = ""  # the operator's reason for it

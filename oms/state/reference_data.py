@@ -56,6 +56,7 @@ def reference_data_problems(
     instruments: Sequence[tuple[Any, ...]],
     accounts: Sequence[tuple[Any, ...]],
     sessions: Sequence[tuple[Any, ...]],
+    longest_symbol: int = LONGEST_SYMBOL,
 ) -> list[str]:
     """Return one sentence per error in the reference data of a new cluster.
 
@@ -64,7 +65,7 @@ def reference_data_problems(
     """
     problems: list[str] = []
     for position, fields in enumerate(instruments, start=1):
-        problems += instrument_problems(Instrument(*fields), position)
+        problems += instrument_problems(Instrument(*fields), position, longest_symbol)
     for fields in accounts:
         problems += account_problems(Account(*fields))
     account_names = Counter(fields[0] for fields in accounts)
@@ -84,10 +85,10 @@ def reference_data_problems(
     return problems
 
 
-def is_symbol(text: str) -> bool:
+def is_symbol(text: str, longest: int = LONGEST_SYMBOL) -> bool:
     """Whether the text is a valid symbol. The feed has 8 bytes for it, padded with blanks."""
     is_text = text.isascii() and text.isprintable() and " " not in text
-    return is_text and 1 <= len(text) <= LONGEST_SYMBOL
+    return is_text and 1 <= len(text) <= longest
 
 
 def account_problems(account: Account) -> list[str]:
@@ -100,7 +101,9 @@ def account_problems(account: Account) -> list[str]:
     ]
 
 
-def instrument_problems(instrument: Instrument, position: int) -> list[str]:
+def instrument_problems(
+    instrument: Instrument, position: int, longest_symbol: int = LONGEST_SYMBOL
+) -> list[str]:
     """Return one sentence per error in the instrument at this position, counted from 1."""
     symbol, stock_locate = instrument.symbol, instrument.stock_locate
     ranges = (
@@ -120,9 +123,9 @@ def instrument_problems(instrument: Instrument, position: int) -> list[str]:
         problems.append(
             f"instrument {symbol}: stock_locate {stock_locate} is not its position {position}"
         )
-    if not is_symbol(symbol):
+    if not is_symbol(symbol, longest_symbol):
         problems.append(
-            f"instrument {symbol!r}: a symbol is 1 to {LONGEST_SYMBOL} printable ASCII"
+            f"instrument {symbol!r}: a symbol is 1 to {longest_symbol} printable ASCII"
             " characters without blanks"
         )
     return problems

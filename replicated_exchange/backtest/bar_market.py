@@ -13,6 +13,7 @@ from typing import Any, Final
 from replicated_exchange.backtest.bar_book import ALL, OTHERS, BarBook
 from replicated_exchange.backtest.desk import ACCOUNT
 from replicated_exchange.backtest.market import BacktestMarket
+from replicated_exchange.bars.symbols import LONGEST_IN_BACKTEST
 from replicated_exchange.market.messages import (
     SECOND_NS,
     Cancel,
@@ -58,6 +59,7 @@ class BarMarket(BacktestMarket):
     prices of the path. `adopt` numbers an order with which the exchange liquidates."""
 
     adopt: Callable[[Enter], Enter]
+    longest_symbol = LONGEST_IN_BACKTEST
 
     def __init__(self, instruments: Sequence[Instrument], *arguments: Any) -> None:
         self.spread_cost = self.expired_exits = self.guessed_exits = self._revalued_ns = 0

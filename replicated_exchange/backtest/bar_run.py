@@ -83,7 +83,7 @@ class BarRun:
             for place in range(max(places.start - BARS_KEPT, 0), places.start):
                 desk.bars[symbol].append(bar_view(symbol, bar := series[place], series.zone))
                 book.recent.add(bar)
-                book.price = bar.close
+            book.price = played.earlier_close(symbol)
             if places:
                 self._next_ns[symbol] = series[places.start].start_ns + played.timeline.shift_ns
 

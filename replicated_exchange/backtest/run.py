@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
-from datetime import date
+from datetime import date, tzinfo
 from pathlib import Path
 from typing import Final
 from zoneinfo import ZoneInfo
@@ -94,6 +94,12 @@ class Settings:
     """Files or DataFrames of candles that the market follows."""
     end: When = None
     """The last date of `bars`."""
+    time_zone: str | tzinfo | None = None
+    """The zone of the market of `bars`, as with --bars-time-zone."""
+    dates: str | None = None
+    """How `bars` write 03/04/2024: "day-first" or "month-first"."""
+    splits: str | Sequence[str] | None = None
+    """Splits that `bars` are not adjusted for, as with --split."""
     interval: str | None = None
     """Without `bars`: the length of the bars for `on_bar`, such as "1m"."""
 
@@ -162,7 +168,13 @@ def _on_bars(
 ) -> Result:
     if isinstance(settings.start, int | float):
         raise ValueError("the start of bars is a date, such as 2020-01-31 or 2020-01-31T10:00")
-    series = read_bars(bars, list(settings.symbols))
+    series = read_bars(
+        bars,
+        list(settings.symbols),
+        time_zone=settings.time_zone,
+        dates=settings.dates,
+        splits=settings.splits,
+    )
     if len(series) > MOST_SYMBOLS:
         raise ValueError(f"the bars have {len(series):,} symbols: select at most {MOST_SYMBOLS}")
     played, cash = Played(series, settings.start, settings.end), round(float(settings.cash) * UNIT)
@@ -178,7 +190,7 @@ def _on_bars(
     BarRun(played, market, recorder, desk, strategy).run(on_progress)
     desk.stop()
     result = recorder.result(settings.seed, desk, cash + recorder.proceeds, None)
-    notes = list(dict.fromkeys(note for each in series.values() for note in each.notes))
+    notes = list(dict.fromkeys(note for each in played.series.values() for note in each.notes))
     return recorder.dated(result, played.timeline, played.length_s, notes)
 
 
@@ -251,6 +263,8 @@ def _check(strategy: Strategy, settings: Settings) -> None:
     if settings.bars is not None:
         _check_with_bars(settings)
         return
+    if settings.time_zone or settings.dates or settings.splits:
+        raise ValueError("time_zone, dates and splits describe bars: give bars, or leave them out")
     if settings.end is not None or isinstance(settings.start, str | date):
         raise ValueError("dates select a part of bars: give a file of bars, or leave them out")
     if settings.flow and (settings.scenario or settings.pace != REALISTIC_PACE):

@@ -13,6 +13,7 @@ from replicated_exchange.arguments import UNIT
 from replicated_exchange.backtest.desk import BARS_KEPT, Desk, check_callback
 from replicated_exchange.backtest.orders import Order
 from replicated_exchange.backtest.views import Bar, Fill, Quote, Trade, day_seconds, quote_view
+from replicated_exchange.bars.symbols import full_symbol, shortened
 from replicated_exchange.clients.order_fields import OrderOptions, Price
 from replicated_exchange.market.messages import SECOND_NS
 
@@ -177,9 +178,14 @@ class Strategy:
             raise RuntimeError("the market does not exist yet: do this in on_start") from None
 
     def _known(self, symbol: str) -> str:
-        if symbol not in self._running.floor.tickers:
+        """The market's name of an instrument. An exchange shortens RELIANCE.NS to RELIANCE."""
+        tickers = self._running.floor.tickers
+        if symbol in tickers:
+            return symbol
+        known = isinstance(symbol, str) and (full_symbol(symbol, tickers) or shortened(symbol))
+        if not known or known not in tickers:
             raise ValueError(f"{symbol!r} is not in this market: use one of self.symbols")
-        return symbol
+        return known
 
 
 def check_new(strategy: Strategy, has_bars: bool) -> None:

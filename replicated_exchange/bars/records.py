@@ -202,8 +202,8 @@ def _settle_doubts(table: Table, layout: Layout, cells: Cells) -> None:
                 line,
             )
         text = (
-            f"{cell} is read with the month first, as {layout.vendor.name} writes it. If that is wrong, add "
-            '--bars-dates day-first (in Python: dates="day-first").'
+            f"{cell} is read with the month first, as {layout.vendor.name} writes it. If that is "
+            'wrong, add --bars-dates day-first (in Python: dates="day-first").'
         )
         layout.note("assumed_dates", text)
     if cells.mark.doubt:

@@ -20,8 +20,8 @@ class BarsError(ValueError):
 
 class Bar(NamedTuple):
     """`low` is above 0, and open and close lie between `low` and `high`. A daily bar lasts from
-    09:30 to 16:00 in the zone of its series. `volume` is 0 if nothing has traded, and in all bars of
-    a file without volumes."""
+    09:30 to 16:00 in the zone of its series. `volume` is 0 if nothing has traded, and in all bars
+    of a file without volumes."""
 
     start_ns: int
     end_ns: int
@@ -55,7 +55,7 @@ class Series:
     `length_s` is the usual length of a bar, and DAY_S for daily bars. `caveats` state everything
     that the reader has assumed, adjusted or left out, and `notes` are their texts. `fits_zone` is
     False if the hours of the bars contradict the zone that the reader has assumed. `exact` is there
-    if the unit of the prices depends on the period (see units.py). Without it, a bar takes 56 bytes.
+    if the unit of the prices depends on the period (units.py). Without it, a bar takes 56 bytes.
     """
 
     def __init__(

@@ -7,10 +7,10 @@ from collections.abc import Iterable
 from typing import Final
 
 from replicated_exchange.bars.series import BarsError
+from replicated_exchange.oms.state.reference_data import LONGEST_SYMBOL, is_symbol
 
 DEFAULT_SYMBOL: Final = "STOCK"
-LONGEST: Final = 32
-_LONGEST_ON_EXCHANGE: Final = 8
+LONGEST_IN_BACKTEST: Final = 32
 _NOT_A_TICKER: Final = re.compile(
     r"(?i)histor.*|data|bars|candles|prices?|quotes|stocks?|ohlcv?|table|download|export|volume"
     r"|daily|day|week(ly)?|month(ly)?|hourly|min(utes?)?|intraday|\d+[a-z]*"
@@ -18,25 +18,21 @@ _NOT_A_TICKER: Final = re.compile(
 )
 
 
-def is_symbol(text: str) -> bool:
-    """Whether a backtest on bars accepts the symbol."""
-    return bool(re.fullmatch(f"[!-~]{{1,{LONGEST}}}", text))
-
-
 def checked_symbol(symbol: object) -> str:
     """A symbol that the user has chosen. Raises BarsError."""
-    if isinstance(symbol, str) and is_symbol(symbol):
+    if isinstance(symbol, str) and is_symbol(symbol, LONGEST_IN_BACKTEST):
         return symbol
     raise BarsError(
-        f"{symbol!r} is not a symbol: give 1 to {LONGEST} ASCII characters without blanks"
+        f"{symbol!r} is not a symbol: give 1 to {LONGEST_IN_BACKTEST} ASCII characters without "
+        "blanks"
     )
 
 
 def shortened(symbol: str) -> str:
     """The symbol on an exchange: RELIANCE.NS is RELIANCE, and BAJAJ-AUTO is BAJAJAUT."""
-    if len(symbol) <= _LONGEST_ON_EXCHANGE:
+    if len(symbol) <= LONGEST_SYMBOL:
         return symbol
-    return symbol.partition(".")[0].replace("-", "")[:_LONGEST_ON_EXCHANGE] or DEFAULT_SYMBOL
+    return symbol.partition(".")[0].replace("-", "")[:LONGEST_SYMBOL] or DEFAULT_SYMBOL
 
 
 def names_of(symbol: str) -> tuple[str, str]:
@@ -51,7 +47,8 @@ def full_symbol(name: str, symbols: Iterable[str]) -> str | None:
 
 def symbol_of_ticker(ticker: str) -> str:
     """`aapl.us` and `NASDAQ:AAPL` are AAPL, `^GSPC` is GSPC, and `BTC/USD` is BTCUSD."""
-    return re.sub(r"^.*:|\.US$|=X$|[^A-Z0-9.-]", "", ticker.upper())[:LONGEST] or DEFAULT_SYMBOL
+    symbol = re.sub(r"^.*:|\.US$|=X$|[^A-Z0-9.-]", "", ticker.upper())
+    return symbol[:LONGEST_IN_BACKTEST] or DEFAULT_SYMBOL
 
 
 def symbol_of_file(name: str) -> str:

@@ -80,8 +80,9 @@ class FrameTable(Table):
 def _cells_of(column: Any) -> Iterator[object]:
     """The values of a column or index of pandas. Its own class of times is slow to print."""
     for first in range(0, len(column), _CELLS_AT_ONCE):
-        part = column.array[first : first + _CELLS_AT_ONCE]
-        yield from part.to_pydatetime() if hasattr(part, "to_pydatetime") else part.tolist()
+        part = getattr(column, "iloc", column)[first : first + _CELLS_AT_ONCE]
+        is_time = hasattr(part.array, "to_pydatetime")
+        yield from part.array.to_pydatetime() if is_time else part.tolist()
 
 
 class FileTable(Table):

@@ -86,7 +86,7 @@ def _in_units(prices: Sequence[float], units: float) -> Iterator[int]:
 
 
 def _rounded_bars(exact: Exact, units: float) -> int:
-    """The number of bars in which rounding changes a price by more than a tenth of a basis point."""
+    """The number of bars in which rounding changes a price by over a tenth of a basis point."""
     coarse = _EXACT_ENOUGH / units
     prices = chain.from_iterable(map(enumerate, exact.prices))
     scaled = ((at, price * units) for at, price in prices if price < coarse)
@@ -96,9 +96,9 @@ def _rounded_bars(exact: Exact, units: float) -> int:
 def _scaling_text(power: int, bars: int, price: float) -> str:
     verb, opposite = ("multiplied", "divided") if power > 0 else ("divided", "multiplied")
     return (
-        f"Prices are {verb} and volumes {opposite} by {10 ** abs(power):,} in all {bars:,} bars, to "
-        "fit the exchange's range of prices. The strategy's quantities, limits and fees per share "
-        f"are in the scaled shares too, so write a limit of {price:.8g} as "
+        f"Prices are {verb} and volumes {opposite} by {10 ** abs(power):,} in all {bars:,} bars, "
+        "to fit the exchange's range of prices. The strategy's quantities, limits and fees per "
+        f"share are scaled too, so write a limit of {price:.8g} as "
         f"{price * 10.0**power:.8g}. Order for an amount of money and give the fees in percent, or "
         "leave out the extreme prices with --from and --to (in Python: start and end)."
     )

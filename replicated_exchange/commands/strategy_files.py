@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Final, TypedDict
 import click
 
 from replicated_exchange.arguments import UNIT
+from replicated_exchange.bars.symbols import LONGEST_IN_BACKTEST
 from replicated_exchange.cluster.machine.extras import how_to_install
 from replicated_exchange.exchange.commands.options import (
     EXIT_USAGE,
@@ -48,9 +49,10 @@ def symbols_of(
         symbol, has_price, text = part.partition("=")
         price = parse_price(text)
         is_number = symbol.replace(".", "").isdigit()  # the rest of a price such as 1,250.00
-        if not is_symbol(symbol) or is_number or (has_price and not price):
+        is_valid = is_symbol(symbol, LONGEST_IN_BACKTEST) and not is_number
+        if not is_valid or (has_price and not price):
             problem = "is not understood"
-            if is_symbol(symbol) and not is_number:
+            if is_valid:
                 problem += f", because its price {why_no_price(text)}"
             raise click.BadParameter(f"{part!r} {problem}; write a list as AAPL=187.25,MSFT")
         symbols[symbol] = price / UNIT if price else None

@@ -4,15 +4,17 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import warnings
 from bisect import bisect_left
 from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from datetime import UTC, date, datetime, time, timedelta, tzinfo
 from itertools import islice
 from operator import attrgetter
+from pathlib import Path
 from typing import Any, Final
 
-from replicated_exchange.bars.reading import BarsSource, read_bars
+from replicated_exchange.bars.reading import BarsSource, for_an_exchange, read_bars
 from replicated_exchange.bars.series import DAY_S, Bar
 from replicated_exchange.cluster.machine import system
 from replicated_exchange.embedded.commands import Command
@@ -46,6 +48,7 @@ _ALL_TRADED: Final = 15
 """A jump trades all bars of a date of which it passes at most so many."""
 _POLL_S: Final = 0.05
 _POLLS: Final = 200
+_PACKAGE: Final = str(Path(__file__).parents[1])
 
 
 class BarMarket:
@@ -54,7 +57,10 @@ class BarMarket:
     def __init__(self, source: BarsSource, instruments: Members | None) -> None:
         names = [*instruments] if isinstance(instruments, list | tuple | dict) else []
         is_named = isinstance(source, Mapping | list | tuple) or len(names) != 1
-        self.play = Play(read_bars(source, () if is_named else names), OwnTimes())
+        found = for_an_exchange(read_bars(source, () if is_named else names))
+        for caveat in (x for each in found.values() for x in each.caveats if x.is_warning):
+            warnings.warn(f"{caveat.symbol}: {caveat.text}", skip_file_prefixes=(_PACKAGE,))
+        self.play = Play(found, OwnTimes())
         self._series = self.play.series
         self._first = min(self._series.values(), key=lambda each: each[0].start_ns)
         self.zone = self._first.zone

@@ -59,6 +59,7 @@ from replicated_exchange.oms.handlers.fair_access import next_release_ns
 from replicated_exchange.oms.handlers.market import clock_is_due
 from replicated_exchange.oms.state.reference_data import (
     HIGHEST_QUANTITY,
+    LONGEST_SYMBOL,
     Instrument,
     reference_data_problems,
 )
@@ -128,6 +129,8 @@ class OfflineMarket:
     of every entry. Raises SetupError.
     """
 
+    longest_symbol = LONGEST_SYMBOL
+
     def __init__(
         self,
         instruments: Sequence[Instrument],
@@ -139,6 +142,7 @@ class OfflineMarket:
     ) -> None:
         self.floor = Floor(instruments, start_ns)
         self.machine = ExchangeStateMachine()
+        self.machine.state.longest_symbol = self.longest_symbol
         self.observers = list(observers)
         self.request_count = 0
         self._event_seq = 1
@@ -160,7 +164,8 @@ class OfflineMarket:
             SetState: self._set_state,
         }
         self._readers = self._event_readers()
-        for command in (*_first_commands(instruments, funds or {}, tuple(fee_rates)), *setup):
+        first = _first_commands(instruments, funds or {}, tuple(fee_rates), self.longest_symbol)
+        for command in (*first, *setup):
             self._set_up(command)
         self._set_up(commands.ResumeTrading(CommandKind.RESUME_TRADING, "", ""))
         self.floor.schedule(start_ns + SECOND_NS, self._tick, ())
@@ -506,10 +511,13 @@ def _account(name: str, firm: str = "") -> tuple[str, str, int, int]:
 
 
 def _first_commands(
-    instruments: Sequence[Instrument], funds: Mapping[str, Funds], fee_rates: tuple[RateRow, ...]
+    instruments: Sequence[Instrument],
+    funds: Mapping[str, Funds],
+    fee_rates: tuple[RateRow, ...],
+    longest_symbol: int,
 ) -> list[Command]:
     data = tuple(instruments), tuple(map(_account, funds)), tuple((name, name) for name in funds)
-    if problems := reference_data_problems(*data):
+    if problems := reference_data_problems(*data, longest_symbol):
         raise SetupError("; ".join(problems))
     balances = tuple((name, int(each.type), each.cash) for name, each in funds.items())
     first: list[Command] = [

@@ -5,6 +5,7 @@ import gzip
 import io
 import json
 import lzma
+import re
 import subprocess
 import sys
 from contextlib import suppress
@@ -101,6 +102,19 @@ FORMATS = {
     "british": f"{HEADER}\r08/03/2024,{A}\r13/03/2024,{B}\r",
     "day numbers": f"{HEADER}\n45359,{A}\n45364,{B}",
     "thousands": PLAIN.replace("1500", '"1,500"').replace("2000", "2K"),
+    "polygon": "ticker,volume,open,close,high,low,window_start,transactions\n"
+    "X,1500,10.5,11.25,12,10,1709874000000000000,3\nX,2000,11,12.5,13,10.75,1710302400000000000,3",
+    "ariva": "Datum;Erster;Hoch;Tief;Schlusskurs;Stuecke;Volumen\n"
+    "2024-03-13;11;13;10,75;12,5;2.000;25.000\n2024-03-08;10,5;12;10;11,25;1.500;16.875",
+    "onvista": PLAIN.replace(HEADER, "Datum,Eröffnung,Hoch,Tief,Schluss,Volumen"),
+    "chinese": PLAIN.replace(HEADER, "日期,开盘价,最高价,最低价,收盘价,成交量"),
+    "akshare": "日期,股票代码,开盘,最高,最低,收盘,成交量,振幅\n"
+    f"2024-03-08,000001,{A[:-2]},1\n2024-03-13,000001,{B[:-2]},1",
+    "tushare": "ts_code,trade_date,open,high,low,close,vol\n"
+    f"000065.SZ,20240313,{B[:-2]}\n000065.SZ,20240308,{A[:-2]}",
+    "india": PLAIN.replace("Volume", "Total Trade Quantity"),
+    "coins": f"{HEADER} USD,Volume BTC\n2024-03-08,{A[:-4]}9,1500\n2024-03-13,{B[:-4]}9,2000",
+    "renamed company": f"{HEADER},Name\n2024-03-08,{A},Old Inc.\n2024-03-13,{B},New Inc.",
     "joined twice": PLAIN + PLAIN,
 }
 
@@ -160,7 +174,12 @@ def test_dataframes_and_the_files_that_they_write():
         (b"PK\x03\x04", "save it as CSV"),
         ('{"message": "forbidden"}', "not a whole answer"),
         (gzip.compress(PLAIN.encode(), mtime=0)[:-9], "truncated"),
-        ("Date,Close\n2024-03-08,1", "line 1: .* no column Open, High, Low"),
+        ("Date,Close\n2024-03-08,1", "line 1: .* no column Open, High, Low: .* closes alone"),
+        ("Date,Close,Adj Close,Volume\n2024-03-08,1,1,1", "line 1: .* no column Open, High, Low:"),
+        ("Date;Open;Close\n2024-03-08;1;1", "line 1: .* no column High, Low:"),
+        (PLAIN.replace(HEADER, "日期,开盘,最高,最低,收盘,成交量").encode("gbk"), "in UTF-8"),
+        (PLAIN.replace("1500", "-2"), "line 2: the volume cannot be -2"),
+        (at("2024-03-08 09:30", "20240308 09:31:00 Mars/North"), "line 3: .* is not a date"),
         (PLAIN.replace("Volume", "Close"), "'Close' appears twice"),
         (PLAIN.replace("1500", "1,500"), "line 2: the row has 7 cells instead of 6"),
         (PLAIN[:-8], "line 3: the row has 5 cells"),
@@ -270,7 +289,15 @@ def test_long_bars_of_one_period_have_one_date(days, is_refused):
 def test_small_faults_are_repaired_with_a_note():
     series = read(f"{PLAIN}2024-03-14,0,13,12,13.1,N/A\n1969-01-02,{A}")
     assert series[2][2:] == (125_000, 131_000, 120_000, 131_000, 0)
-    assert [note[-9:] for note in series.notes] == ["(line 5).", "(line 4).", "(line 4)."]
+    assert [
+        (x.kind, x.symbol, x.cases, re.findall(r"line \d", x.text)) for x in series.caveats
+    ] == [
+        ("missing_volumes", "X", 1, ["line 4"]),
+        ("early_rows", "X", 1, ["line 5"]),
+        ("filled_prices", "X", 1, ["line 4"]),
+        ("widened_ranges", "X", 1, ["line 4"]),
+    ]
+    assert series.notes == [each.text for each in series.caveats]
     assert read(PLAIN).notes == []
 
 
@@ -279,7 +306,7 @@ def test_prices_beyond_the_range_are_scaled_and_keep_their_turnover():
     assert closes(read(days((0.00001234, 10**9)))) == [(1.234, 10_000)]
     assert closes(read(days((0.0012, 5)))) == [(0.0012, 5)]
     with pytest.raises(BarsError, match="shorter period"):
-        read(days((1e9, 1), (0.5, 1)), splits="none")
+        reading.for_an_exchange({"X": read(days((1e9, 1), (0.5, 1)), splits="none")})
 
 
 @pytest.mark.parametrize("splits", [None, "2024-01-02=4:1"])
@@ -300,13 +327,22 @@ def test_a_split_is_applied_exactly_once(before, after, more, splits):
 
 
 @pytest.mark.parametrize(
-    ("price", "volume", "ratio"), [(30, 240, "4:1"), (80, 90, "3:2"), (1_200, 6, "1:10")]
+    ("price", "volume", "ratio"),
+    [
+        (30, 240, "4:1"),
+        (80, 90, "3:2"),
+        (1_200, 6, "1:10"),
+        (2_400, 300, "1:20"),
+        (1_200, 900, "1:10"),
+    ],
 )
 def test_a_jump_like_a_split_is_refused_until_it_is_explained(price, volume, ratio):
     content, split = days((120, 60), (price, volume)), f"X:2024-01-02={ratio}"
-    with pytest.raises(BarsError, match=f"line 3: .* --split {split}.* X:2024-01-02=none"):
+    with pytest.raises(
+        BarsError, match=f"line 3: .* --split {split}.* X:2024-01-02=none.* --split none"
+    ):
         read(content)
-    assert closes(read(content, splits=split)) == [(price, volume)] * 2
+    assert closes(read(content, splits=split)) == [(price, 7_200 // price), (price, volume)]
     for real in ("none", "X:2024-01-02=none"):
         assert closes(read(content, splits=real))[0] == (120, 60)
 
@@ -329,7 +365,9 @@ def test_splits_multiply_and_a_wrong_ratio_is_refused():
         read(days((100, 1), (10, 10)), splits="2024-01-02=2:1")
 
 
-@pytest.mark.parametrize("after", [(50, 1_500), (250, 900), (75, 100), (60, 100)])
+@pytest.mark.parametrize(
+    "after", [(50, 1_500), (200, 500), (250, 900), (600, 9_000), (75, 100), (60, 100)]
+)
 def test_real_moves_need_no_setting(after):
     assert closes(read(days((100, 100), after))) == [(100, 100), after]
 
@@ -377,7 +415,7 @@ def test_a_damaged_file_gives_valid_bars_or_a_refusal():
             new = random.choice([*'\n,;"-.:09e²\0', "", "9" * 12, "e-17", "nan"])
             text = text[:place] + new + text[place + random.choice((0, 1, 9)) :]
         with suppress(BarsError):
-            for series in read_bars(saved(text)).values():
+            for series in reading.for_an_exchange(read_bars(saved(text))).values():
                 assert all(a.end_ns <= b.start_ns for a, b in pairwise(series)), text
                 for start_ns, end_ns, first, high, low, close, _ in series:
                     assert 0 < start_ns < end_ns, text
