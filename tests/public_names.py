@@ -73,7 +73,7 @@ RETURNED = {
 """Records that users get without importing them."""
 ONLY_MEMBERS = {
     "marketdata.depth:MarketDepth": {"()", "apply", "book"},
-    "replicated_exchange.bars.series:Series": {"__len__", "notes", "symbol"},
+    "replicated_exchange.bars.series:Series": {"__len__", "caveats", "notes", "symbol"},
 }
 VALUE = "value"
 """The description of a constant, an attribute or a property."""

@@ -89,7 +89,8 @@ def adjust(records: Records, symbol: str, days: Sequence[int], given: list[Split
             jump /= ratio
             records.note(
                 "adjusted_split",
-                f"Bars before {day} are adjusted for a split of {_text(ratio)}.",
+                f"The {at:,} bars before {day} are adjusted for a split of {_text(ratio)}. If "
+                f"there was none, add --split {day}=none (in Python: splits).",
                 at,
             )
         elif stated and ratio != 1:
@@ -106,7 +107,7 @@ def adjust(records: Records, symbol: str, days: Sequence[int], given: list[Split
                 of_volumes[at] = step
                 records.note(
                     "adjusted_volumes",
-                    f"Volumes before {day} are adjusted for that day's split.",
+                    f"The {at:,} volumes before {day} are adjusted for that day's split.",
                     at,
                 )
         if are_all_real or (stated and ratio == 1) or not _is_suspect(jump, is_adjusted):
@@ -138,7 +139,9 @@ def _apply_adjusted_close(records: Records) -> Sequence[float]:
     factors = array("d", map(truediv, adjusted, records["close"], strict=False))
     if adjusted != records["close"]:
         records.note(
-            "adjusted_close", "All four prices follow the adjusted close, which includes dividends."
+            "adjusted_close",
+            f"All four prices of the {len(records):,} bars follow the adjusted close, which "
+            "includes dividends. To use the prices as they are, remove that column.",
         )
         for name in PRICES:
             records.columns[name] = array("d", map(mul, records[name], factors, strict=False))

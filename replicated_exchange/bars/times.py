@@ -116,7 +116,8 @@ def _zone_of_offsets(records: Records, stamps: Sequence[int]) -> tzinfo | None:
 
 
 def _note_zone(records: Records, fact: str) -> None:
-    records.note("assumed_zone", f"{fact} If that is wrong, {_NAME_THE_ZONE}.")
+    text = f"{fact} If that is wrong for these {len(records):,} bars, {_NAME_THE_ZONE}."
+    records.note("assumed_zone", text)
 
 
 @lru_cache(maxsize=128)
@@ -154,11 +155,15 @@ def _daily(records: Records, stamps: Sequence[int], zone: tzinfo | None) -> Time
     length = next((days for gaps, days in _PERIODS.items() if gap in gaps), gap)
     if length > _QUIET_DAYS:
         records.note(
-            "long_bars", f"Each bar covers about {length} days, and trades only on its date."
+            "long_bars",
+            f"Each of the {len(days):,} bars covers about {length} days, and trades only on its "
+            "date. To trade in between, use daily bars.",
         )
     elif length > 1:
         records.note(
-            "sparse_bars", f"The bars are usually {gap} days apart, but each counts as one day."
+            "sparse_bars",
+            f"The {len(days):,} bars are usually {gap} days apart, but each counts as one day. If "
+            "days are missing, download the file again.",
         )
         length = 1
     offsets = (zone.utcoffset(_FIRST_NOON + timedelta(day)) or timedelta() for day in days)
@@ -180,7 +185,11 @@ def _days_of_times(records: Records, stamps: Sequence[int], zone: tzinfo | None)
         return sum(date_of(day).weekday() > 4 for day in days) + repeated * len(days)
 
     if 4 * oddities(following) < oddities(written) and 6 in (date_of(d).weekday() for d in written):
-        records.note("next_date", "A daily bar that starts late in a day counts for the next date.")
+        records.note(
+            "next_date",
+            f"The {len(written):,} daily bars start late in a day, so each counts for the next "
+            f"date. If that is wrong, {_NAME_THE_ZONE}.",
+        )
         return following
     return written
 
@@ -201,8 +210,9 @@ def _intraday(records: Records, stamps: array[int], given: tzinfo | None, length
     if is_local and vendor.clock_zone:
         records.note(
             "vendor_zone",
-            f"The times are read as {vendor.clock_zone}, as {vendor.name} writes them. If the file "
-            "has other times, keep only the columns of symbol, time, prices and volume.",
+            f"The times of the {len(records):,} bars are read as {vendor.clock_zone}, as "
+            f"{vendor.name} writes them. If the file has other times, keep only its columns of "
+            "symbol, date, time, prices and volume.",
         )
     fits_zone = True
     if not given and str(zone) == NEW_YORK:
@@ -252,8 +262,9 @@ def _spans(
         label = Label.END
         records.note(
             "assumed_ends",
-            "The times are read as the ends of the bars, because days start one bar after a full "
-            "or half hour and end on one. If they are starts, name their column Start.",
+            f"The times of the {len(records):,} bars are read as their ends, because days start "
+            "one bar after a full or half hour and end on one. If they are starts, name their "
+            "column Start.",
         )
     if label is Label.END or (label is Label.END_IF_HOURLY and length_s >= HOUR_S):
         earliest_s: Iterable[int] = chain([0], times_s)

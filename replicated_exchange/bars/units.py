@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from datetime import datetime
 from itertools import chain
 from math import ceil, floor, log10
 from typing import Final
@@ -11,6 +10,8 @@ from typing import Final
 from replicated_exchange.arguments import UNIT
 from replicated_exchange.bars.caveats import Caveat
 from replicated_exchange.bars.series import BarsError, Exact, Series
+from replicated_exchange.oms.calendar import Calendar
+from replicated_exchange.oms.settlement_dates import as_date
 
 HIGHEST: Final = 190_000
 """It leaves room for the asks below the exchange's highest price."""
@@ -53,7 +54,7 @@ def _power(series: Series, exact: Exact, places: range) -> int:
     power = min(floor(log10(HIGHEST / highest)), ceil(-log10(lowest)) if needs_digits else 0)
     if (power or needs_digits) and lowest * 10.0**power < _TOO_FINE:
         low_day, high_day = (
-            datetime.fromtimestamp(series[places[at]].start_ns // 10**9, series.zone).date()
+            as_date(Calendar(series.zone).date_of(series[places[at]].start_ns))
             for at in (part.lows.index(lowest), part.highs.index(highest))
         )
         raise BarsError(
