@@ -198,7 +198,7 @@ def _form_of(time: str) -> str:
 
 
 def _is_clock(cell: str) -> bool:
-    return bool(re.match(r"\d\d?:\d\d|\d{1,6}$", cell))
+    return bool(re.match(r"\d\d?:\d\d|\d{1,6}(\.0)?$", cell))
 
 
 def _without_header(table: Table, rows: list[list[str]]) -> Layout:

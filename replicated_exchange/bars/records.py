@@ -183,7 +183,7 @@ def _values(
 def _time_cell(row: list[str], layout: Layout) -> str:
     if layout.clock is None:
         return row[layout.time]
-    clock = row[layout.clock].strip() or "0"
+    clock = row[layout.clock].strip().removesuffix(".0") or "0"
     if clock.isdecimal():  # a spreadsheet drops the zeros in front, and Stooq always has seconds
         has_seconds = len(clock) > 4 or layout.vendor.has_seconds
         clock = clock.zfill(6) if has_seconds else f"{clock:0>4}00"

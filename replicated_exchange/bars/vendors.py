@@ -136,7 +136,7 @@ VENDORS: Final = (
         market_zones=dict.fromkeys((".sz", ".sh", ".bj"), "Asia/Shanghai"),
         clock_zone="Asia/Shanghai",
     ),
-    Vendor("AKShare", ("股票代码 开盘 成交量 振幅",), lot=100),
+    Vendor("AKShare", ("股票代码 开盘 成交量",), lot=100),
     Vendor(
         "a Chinese vendor",
         ("成交量",),

@@ -22,6 +22,7 @@ from replicated_exchange.backtest.run import MOST_SYMBOLS
 from replicated_exchange.backtest.strategy import attach, check_new
 from replicated_exchange.backtest.trade_bars import check_interval
 from replicated_exchange.backtest.views import Timeline, day_seconds
+from replicated_exchange.bars.symbols import shortened
 from replicated_exchange.clients import values
 from replicated_exchange.clients.async_trader import AsyncTrader
 from replicated_exchange.clients.errors import ExchangeError, OutcomeUnknown
@@ -79,7 +80,7 @@ class StrategyRun:
         _check(strategy, symbols, minutes)
         self.result: Result | None = None
         self._link, self._call, self._seed = StrategyLink(trader), call, seed
-        listed = call(self._link.listed(symbols))
+        listed = call(self._link.listed([*map(shortened, symbols)]))
         if len(listed) > MOST_SYMBOLS:
             raise ValueError(f"there are {len(listed):,} symbols: select at most {MOST_SYMBOLS}")
         wants_trades = type(strategy).on_trade is not Strategy.on_trade

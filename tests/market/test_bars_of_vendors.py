@@ -6,10 +6,12 @@ from pathlib import Path
 from zoneinfo import ZoneInfo
 
 import pytest
+from click.testing import CliRunner
 
-from replicated_exchange import BarsError, Strategy, read_bars
+from replicated_exchange import BarsError, Exchange, Strategy, read_bars
 from replicated_exchange.backtest import Settings, StrategyError, backtest
 from replicated_exchange.bars.reading import for_an_exchange
+from replicated_exchange.exchange.cli import cli
 
 HEADER = "Date,Open,High,Low,Close,Volume"
 STOOQ = "<TICKER>,<PER>,<DATE>,<TIME>,<OPEN>,<HIGH>,<LOW>,<CLOSE>,<VOL>,<OPENINT>"
@@ -115,6 +117,11 @@ def test_stooq_has_polish_times_and_hourly_ends(ticker, first, last, minutes, da
     assert kinds(series) == ["vendor_zone", *["assumed_zone"] * ("." not in ticker)]
     assert auctions(name) == expected.split()[:3:2]
     assert list(only(name, time_zone="UTC")) == list(series) or minutes == 60
+
+
+def test_a_time_of_day_may_be_saved_as_a_float():
+    name = rising(times("16:00", "22:00", 60), "X.US,60,{0:%Y%m%d.0,%H%M%S.0},{1},0", STOOQ)
+    assert span(only(name)) == "09:30 to 16:00 America/New_York"
 
 
 def test_another_vendor_with_the_column_per_has_no_polish_times():
@@ -309,6 +316,24 @@ def test_an_exchange_shortens_the_symbol_and_says_so(full, short):
         short: (short, ["shortened_symbol!"]),
         "BRK-B": ("BRK-B", []),
     }
+
+
+def test_the_command_selects_by_either_symbol():
+    Path("idle.py").write_text("import replicated_exchange as x\nclass Idle(x.Strategy): ...")
+    words = ["backtest", "idle.py", "--bars", two_days("BAJAJ-AUTO"), "--bars", two_days("Y")]
+    for symbol in ("BAJAJ-AUTO", "BAJAJAUT"):
+        shown = CliRunner().invoke(cli, [*words, "--symbols", symbol])
+        assert f"Idle on the bars of {symbol}\n" in shown.output
+
+
+@pytest.mark.slow
+def test_a_strategy_keeps_the_full_symbol_on_an_embedded_exchange():
+    with pytest.warns(UserWarning, match="RELIANCE.NS trades as RELIANCE"):
+        exchange = Exchange(bars=two_days("RELIANCE.NS"), start="2024-03-05T10:00")
+    with exchange:
+        order = Once(lambda my: my.buy("RELIANCE.NS", 1, "market"), at_start=True)
+        result = exchange.trader().run(order, symbols=["RELIANCE.NS"], minutes=0.1, interval="1m")
+    assert [each.symbol for each in result.fills] == ["RELIANCE"]
 
 
 def test_a_shortened_symbol_must_be_unambiguous():
