@@ -12,6 +12,8 @@ from typing import Final, NamedTuple
 from replicated_exchange.bars.caveats import Caveat
 
 DAY_S: Final = 86_400
+_TIMES_OF_A_BAR: Final = 2
+"""A series packs the start and the end of each bar before its other values."""
 
 
 class BarsError(ValueError):
@@ -89,7 +91,7 @@ class Series:
     def set_values(self, columns: Iterable[Iterable[int]]) -> None:
         """Replace the four prices and the volume of all bars. Copies keep theirs."""
         self._values = self._values[:]
-        for at, column in enumerate(columns, Bar._fields.index("open")):
+        for at, column in enumerate(columns, _TIMES_OF_A_BAR):
             self._values[at :: len(Bar._fields)] = array("q", column)
 
     def __len__(self) -> int:
