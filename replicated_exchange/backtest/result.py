@@ -20,6 +20,7 @@ from replicated_exchange.backtest.figures import (
     InstrumentCurves,
     Performance,
 )
+from replicated_exchange.backtest.picture import check_can_draw, draw
 from replicated_exchange.backtest.positions import Appraiser, Others, Position, Worth
 from replicated_exchange.backtest.round_trips import (
     Execution,
@@ -48,11 +49,9 @@ class Result(Figures):
     def plot(self, path: str | Path | None = None, symbols: Sequence[str] = ()) -> Any:
         """Draw the picture of `--plot`, of `symbols` or of all instruments, and return it as a
         Figure of matplotlib. Without a `path`, a notebook or a window shows it."""
-        from replicated_exchange.backtest import picture  # noqa: PLC0415 - few runs need it
-
         file = None if path is None else Path(path)
-        picture.check_can_draw(file, "plot")
-        return picture.draw(file, "", self, [symbols] if isinstance(symbols, str) else symbols)
+        check_can_draw(file, "plot")
+        return draw(file, "", self, [symbols] if isinstance(symbols, str) else symbols)
 
     def __str__(self) -> str:
         """The report that `exchange backtest` prints."""
