@@ -456,6 +456,7 @@ class EntryStatus(Counted):
     is_short_of_disk: bool
     instrument: tuple[str, str, str, bool] | None
     pause_ends_ns: int
+    awaits_opening: bool
     next_phase: tuple[int, str] | None
 
 

@@ -25,6 +25,7 @@ HANDLERS: Final[dict[int, PlainHandler]] = {
     Kind.SCHEDULE_TRADING_DAY: taking(
         c.ScheduleTradingDay, market.schedule_trading_day, may_omit=1
     ),
+    Kind.SET_NIGHT_ORDERS: taking(c.SetNightOrders, market.set_night_orders),
     Kind.START_TRADE_DATE: taking(c.StartTradeDate, midnight.start_trade_date),
     Kind.CLOCK_TICK: taking(c.ClockTick, market.clock_tick),
     Kind.REOPEN_MARKET: taking(c.ReopenMarket, market.reopen_market),

@@ -27,6 +27,7 @@ _OF_THE_LEADER: Final = (
     CommandKind.WORK_BRIEFLY,
     CommandKind.RELEASE_ORDERS,
     CommandKind.SCHEDULE_TRADING_DAY,
+    CommandKind.SET_NIGHT_ORDERS,
     CommandKind.START_TRADE_DATE,
     CommandKind.STATE_OPENING,
     CommandKind.SET_PARTITIONS,

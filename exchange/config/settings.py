@@ -72,7 +72,7 @@ from replicated_exchange.oms.commands.dates import SetTimeZone
 from replicated_exchange.oms.commands.fair_access import SetAccessRules
 from replicated_exchange.oms.commands.firms import SetSessionAccounts
 from replicated_exchange.oms.commands.kinds import Command, CommandKind
-from replicated_exchange.oms.commands.market import SetTradingState
+from replicated_exchange.oms.commands.market import SetNightOrders, SetTradingState
 from replicated_exchange.oms.commands.midpoint_book import SetMidpointBooks
 from replicated_exchange.oms.commands.operators import SetApprovals
 from replicated_exchange.oms.commands.partitions import HOME, SetPartitions
@@ -292,6 +292,8 @@ def _first_rules(config: Config) -> Iterator[Command]:
             # A start under rules 5 drops a command with round lots.
             yield SetRouting(routing.kind, routing.protects, routing.answer_ms, routing.venues)
         yield routing
+    if config.trading_day.night_orders:
+        yield SetNightOrders(CommandKind.SET_NIGHT_ORDERS, are_accepted=True)
     state = config.cluster.opening_state
     if not (config.trading_day.enabled and state is TradingState.TRADING):  # the schedule opens it
         yield SetTradingState(CommandKind.SET_TRADING_STATE, "", int(state), "")

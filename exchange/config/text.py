@@ -84,6 +84,7 @@ _RETENTIONS: Final = {
     "posttrade": "the store of orders and trades",
     "second_factor_limits_keys": "roles that need 2FA can use only API keys that expire",
     "refuse_unsafe_defaults": "a missing key is an error where its default is unsafe",
+    "night_orders": "web orders wait for the opening while the market is closed",
     "settled_cash": "only settled cash can be withdrawn",
     "intraday_candle_days": "how long intraday candles are kept; 0: no limit",
 }

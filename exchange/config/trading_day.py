@@ -81,6 +81,10 @@ class TradingDaySection:
     """Dates on which trading ends at `early_close`, such as 2026-12-24."""
     early_close: time = time(13)
     """End of trading on these dates. The closing auction is as long as on other days."""
+    night_orders: bool = False
+    """true: between the end of a trading day and the next opening, REST, WebSocket and Alpaca's API
+    [accept orders](../rules/trading-day.md#orders-while-the-market-is-closed), which wait for that
+    opening. It also applies without a schedule. `exchange init` writes true."""
     call_after_outage_s: Annotated[int, Meta(ge=0, le=86_400)] = 120
     """After an outage during an auction call, the call continues for this long once gateways are
     connected, so that clients can cancel before the auction trades. This includes the call after a

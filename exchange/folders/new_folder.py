@@ -110,6 +110,7 @@ def new_config(*, with_pages: bool, with_prices: bool = False) -> Config:
         market_data_sessions=_SUBSCRIBERS if with_pages else (),
         # Order dates and trading days must agree.
         fix=replace(config.fix, time_zone=config.trading_day.time_zone),
+        trading_day=replace(config.trading_day, night_orders=True),
         risk=with_us_margin(replace(config.risk, enabled=True, payment_limit=PAYMENT_LIMIT)),
         clearing=replace(config.clearing, settled_cash=with_pages),  # the ledger comes with them
         access_log=replace(config.access_log, enabled=with_pages),

@@ -239,6 +239,7 @@ class ExchangeService(Service):
         int(CommandKind.END_QUARANTINE): NewCommand(7),
         int(CommandKind.DECIDE_FREEZES): NewCommand(8),
         int(CommandKind.RECORD_PAYMENT): NewCommand(8),
+        int(CommandKind.SET_NIGHT_ORDERS): NewCommand(8),
         int(CommandKind.BOOK_AGAIN): NewCommand(  # a restored backup has the rules of its release
             7, is_known=lambda service: service.is_holding()
         ),

@@ -49,6 +49,7 @@ def node(config: Config, process: Process) -> Factory:
     from replicated_exchange.cluster.replication.traces import NodeTrace
     from replicated_exchange.exchange.checks.stored_configuration import check_feed_session
     from replicated_exchange.exchange.service.availability import OrdersAreAnswered
+    from replicated_exchange.exchange.service.night_orders import with_night_orders
     from replicated_exchange.exchange.service.replicated import ExchangeService
     from replicated_exchange.exchange.tracing.requests import describe
     from replicated_exchange.marketdata.publisher import SINK_NAME, ItchPublisher
@@ -60,6 +61,7 @@ def node(config: Config, process: Process) -> Factory:
     days = settings.trading_days(config)
     of_days = None if days is None else days.due_commands
     scheduled_commands = settings.reopenings(config).before(of_days)
+    scheduled_commands = with_night_orders(config.trading_day.night_orders, scheduled_commands)
     if config.partitions:
         from replicated_exchange.exchange.config.instrument_names import first_name_commands
         from replicated_exchange.exchange.service.partitions import with_names, with_partitions

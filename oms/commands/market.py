@@ -84,6 +84,14 @@ class ScheduleTradingDay(NamedTuple):
     market_hours: tuple[int, ...] = ()
 
 
+class SetNightOrders(NamedTuple):
+    """Leader command: whether web sessions may enter and change orders between the end of a day and
+    the next opening. The orders that wait already stay. It has no event."""
+
+    kind: int
+    are_accepted: bool
+
+
 @named_tuple
 class PostponePhases(Fields):
     """Delay phases of a day. The leader uses it to extend auction calls after an outage; an

@@ -221,7 +221,8 @@ def correct_dividend(state: ExchangeState, command: CorrectDividend) -> list[Eve
     cursor = old.number, old.cash, old.payment_date, prices.before, prices.after
     booked = begin_job(state, JobKind.APPLY_ACTION, symbol, cursor)
     if prices.after != prices.before:
-        change = ExDividend(prices.before - prices.after, old.known_through)
+        fall = prices.before - prices.after
+        change = ExDividend(fall, old.known_through, int(state.takes_night_orders))
         booked += adjust_orders(state, listing, old.number, change)
     return [wire.whole(corrected), *of_indices, *booked]
 

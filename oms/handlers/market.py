@@ -15,6 +15,7 @@ from replicated_exchange.oms.commands import (
     ReopenMarket,
     ResumeTrading,
     ScheduleTradingDay,
+    SetNightOrders,
     SetProtection,
     SetTradingState,
 )
@@ -366,6 +367,11 @@ def schedule_trading_day(state: ExchangeState, command: ScheduleTradingDay) -> l
         )
         if day.date and state.partitions.peers and state.rules.learns_missed_halts:
             state.trading_day.skip_if_ended(state.partitions.day_ended_ns)
+    return []
+
+
+def set_night_orders(state: ExchangeState, command: SetNightOrders) -> list[Event]:
+    state.night_orders.are_accepted = bool(command.are_accepted)
     return []
 
 

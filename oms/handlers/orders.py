@@ -55,11 +55,11 @@ from replicated_exchange.oms.trading.cancels import (
     refusal_of_one_more,
     start_cancel,
 )
+from replicated_exchange.oms.trading.check_exemptions import checks_for
 from replicated_exchange.oms.trading.fees import charged
 from replicated_exchange.oms.trading.freezes import note_partners
 from replicated_exchange.oms.trading.marks import note_trade
 from replicated_exchange.oms.trading.midpoint_checks import drop_midpoint_peg
-from replicated_exchange.oms.trading.odd_lots import checks_for
 from replicated_exchange.oms.trading.repeats import duplicate_of, repeated
 from replicated_exchange.oms.trading.risk import (
     CHECKS,
@@ -133,7 +133,7 @@ def enter_order(state: ExchangeState, command: FullEnterOrder) -> list[Event]:
                 drop_midpoint_peg(order, state.rules)
         refusal = refusal_of_entry(state, order, listing, mandate)
         if refusal is None and not is_special:
-            is_special = band_pauses.insists(state, listing, order)
+            is_special = listing.awaits_opening or band_pauses.insists(state, listing, order)
     if refusal is not None:
         return rejected(state, command, refusal)
     state.last_order_reference_number = number

@@ -37,6 +37,7 @@ from replicated_exchange.oms.state.order_state import (
     make_special,
     terms_of,
 )
+from replicated_exchange.oms.state.trading_state import CLOSED
 from replicated_exchange.oms.terms import (
     NO_TERMS,
     SAME_AT_MIDPOINT,
@@ -51,10 +52,10 @@ from replicated_exchange.oms.trading.account_checks import (
     refusal_of_session,
 )
 from replicated_exchange.oms.trading.cancels import cancel_open_order
+from replicated_exchange.oms.trading.check_exemptions import checks_for
 from replicated_exchange.oms.trading.exit_sizes import is_tied, needs_no_cover
 from replicated_exchange.oms.trading.linked_orders import refusal_of_change
 from replicated_exchange.oms.trading.midpoint_checks import wrong_book
-from replicated_exchange.oms.trading.odd_lots import checks_for
 from replicated_exchange.oms.trading.risk import (
     CHECKS,
     EXIT_CHECKS,
@@ -267,7 +268,9 @@ def replace_open_order(
     """
     listing = state.listings[order.symbol]
     is_plain = terms is None and not isinstance(order, SpecialOrder) and listing.is_plain
-    if not listing.band_low <= price <= listing.band_high and state.rules.bands_pause:
+    if listing.trading_state == CLOSED and listing.awaits_opening:
+        is_plain = False
+    elif not listing.band_low <= price <= listing.band_high and state.rules.bands_pause:
         is_plain = is_plain and not listing.is_out_of_band(order.side, price)  # it starts a call
     is_plain = is_plain and not meets_many(
         state, listing, order.side, quantity - order.cum_qty, price

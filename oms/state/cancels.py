@@ -134,7 +134,7 @@ class Cancel(NamedTuple):
 
     def _follows_action(self, order: Order) -> bool:
         is_adjusted = order.order_reference_number > self.through
-        kind = ExSplit if len(self.adjustment) == len(ExSplit._fields) else ExDividend
+        kind = ExSplit if len(self.adjustment) > len(ExDividend._fields) else ExDividend
         return is_adjusted or kind(*self.adjustment).spares(order)
 
 

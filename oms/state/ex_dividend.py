@@ -6,6 +6,7 @@ from __future__ import annotations
 from typing import NamedTuple
 
 from replicated_exchange.matching.types import BUY, LASTING, PEGGED, STOPS
+from replicated_exchange.oms.named_tuples import values_before
 from replicated_exchange.oms.price import HIGHEST_PRICE
 from replicated_exchange.oms.state.order_state import Order, SpecialOrder
 
@@ -15,10 +16,15 @@ class ExDividend(NamedTuple):
 
     fall: int  # on the tick grid; below 0 if a correction has lowered the dividend
     known_through: int  # prices with a higher reference number were set after the dividend
+    is_at_night: int = 0  # all orders wait for the next day, whatever their time in force is
+
+    def values(self) -> tuple[int, ...]:
+        """The fields; that of rules 8 only if it is in use."""
+        return self[:] if self.is_at_night else values_before(self, "is_at_night")
 
     def spares(self, order: Order) -> bool:
         """Whether an order that is not adjusted yet can follow the change."""
-        if order.time_in_force not in LASTING or order.order_type == PEGGED:
+        if not (self.is_at_night or order.time_in_force in LASTING) or order.order_type == PEGGED:
             return False
         limit, stop_price = prices_to_move(order)
         if max(limit, stop_price) - self.fall > HIGHEST_PRICE:

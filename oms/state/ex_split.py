@@ -6,6 +6,7 @@ from __future__ import annotations
 from typing import NamedTuple
 
 from replicated_exchange.matching.types import BUY, LASTING, PEGGED, STOPS
+from replicated_exchange.oms.named_tuples import values_before
 from replicated_exchange.oms.price import HIGHEST_PRICE
 from replicated_exchange.oms.state.order_state import Order, SpecialOrder, terms_of
 from replicated_exchange.oms.state.reference_data import HIGHEST_QUANTITY
@@ -18,6 +19,11 @@ class ExSplit(NamedTuple):
     old_shares: int
     tick_size: int
     last_price: int  # after the split
+    is_at_night: int = 0  # as in ExDividend
+
+    def values(self) -> tuple[int, ...]:
+        """The fields; that of rules 8 only if it is in use."""
+        return self[:] if self.is_at_night else values_before(self, "is_at_night")
 
     def shares(self, shares: int) -> int:
         return shares * self.new_shares // self.old_shares
@@ -41,7 +47,7 @@ class ExSplit(NamedTuple):
 
     def spares(self, order: Order) -> bool:
         """Whether an order can follow the split."""
-        if order.time_in_force not in LASTING or order.order_type == PEGGED:
+        if not (self.is_at_night or order.time_in_force in LASTING) or order.order_type == PEGGED:
             return False
         if order.order_type in STOPS and not 0 < self.stop_price_of(order) <= HIGHEST_PRICE:
             return False

@@ -75,6 +75,7 @@ from replicated_exchange.oms.state.lost_history import LostHistory
 from replicated_exchange.oms.state.mark_rules import MarkRules
 from replicated_exchange.oms.state.name_spellings import Spellings
 from replicated_exchange.oms.state.names import NAMES_FREED, Names
+from replicated_exchange.oms.state.night_orders import NightOrders
 from replicated_exchange.oms.state.operator_tasks import Findings, Tasks
 from replicated_exchange.oms.state.order_amounts import OrderAmounts
 from replicated_exchange.oms.state.order_set import OrderSet
@@ -139,6 +140,7 @@ class ExchangeState:
     random_state: int = 0  # of the generator that varies iceberg display sizes
     expiries: Expiries = field(init=False)
     trading_day: TradingDay = field(default_factory=TradingDay)
+    night_orders: NightOrders = field(default_factory=NightOrders)
     dates: Dates = field(default_factory=Dates)
     arrears: Arrears = field(default_factory=Arrears)
     days_before: int = 0  # the number of days before the one that started last
@@ -462,6 +464,12 @@ class ExchangeState:
         if self.rules.marks_follow_the_market and self.closes.recent and self.has_marks:
             return self.closes.mark_of(listing)
         return listing.previous_close
+
+    @property
+    def takes_night_orders(self) -> bool:
+        """Whether a closed instrument takes orders from the web now. Market hours end after the
+        Day orders have expired, so such an order lasts until the end of the next day."""
+        return self.night_orders.are_accepted and not self.market_hours_started
 
     def set_ended(self, symbol: str, has_ended: bool) -> None:
         """End an instrument, so that it gives no credit and does not open, or list it again.

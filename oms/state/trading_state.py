@@ -42,10 +42,11 @@ ENTRY_REFUSED: Final[dict[int, RejectReason | None]] = {
     TradingState.EMERGENCY_CLOSED: RejectReason.EMERGENCY_CLOSED,
 }
 """The reason for which a state rejects new orders and replaces, or None. Every state allows cancels
-and queries, so a client can always withdraw its orders."""
+and queries, so a client can always withdraw its orders. For CLOSED, see `awaits_opening`."""
 
 TRADING: Final = int(TradingState.TRADING)
-CLOSED_STATES: Final = (int(TradingState.CLOSED), int(TradingState.EMERGENCY_CLOSED))
+CLOSED: Final = int(TradingState.CLOSED)
+CLOSED_STATES: Final = (CLOSED, int(TradingState.EMERGENCY_CLOSED))
 NO_ENTRY: Final = (*CLOSED_STATES, int(TradingState.HALTED))
 """If an operator sets one of these states, the schedule does not override it."""
 COLLECTING: Final = frozenset(
@@ -144,6 +145,9 @@ class Ruled(Protocol):
     """The exchange of a listing."""
 
     rules: Rules
+
+    @property
+    def takes_night_orders(self) -> bool: ...
 
 
 class DayStatistics:
@@ -491,9 +495,26 @@ class Listing:
         return self.busy_jobs > 0
 
     @property
+    def awaits_opening(self) -> bool:
+        """Whether it is closed, but collects orders from the web as in the pre-open."""
+        return self.trading_state == CLOSED and self.exchange.takes_night_orders
+
+    @property
+    def collects(self) -> bool:
+        """Whether an order that is accepted now waits for an auction."""
+        if self.trading_state == TRADING:
+            return False
+        return self.trading_state in COLLECTING or self.awaits_opening
+
+    @property
     def is_held(self) -> bool:
         """Whether an operator has halted or closed the instrument. A timed pause does not count."""
         return self.held is not None and not self.phase_ends_ns
+
+    @property
+    def is_halted(self) -> bool:
+        """Whether a halt overrides the schedule. It outlasts the close of the instrument."""
+        return self.held is not None and self.held[0] == TradingState.HALTED
 
     def free_range_at(self, now_ns: int) -> FreeRange | None:
         """The prices that can trade at this time without a halt; None if unbounded."""
@@ -676,7 +697,9 @@ class Listing:
         """Whether the band rejects this limit: a buy above it or a sell below it. Never true while
         orders are collected, because the auction sets the price for the next band and has its own
         collar."""
-        if self.band_low <= price <= self.band_high or self.trading_state in COLLECTING:
+        if self.band_low <= price <= self.band_high:
+            return False
+        if self.trading_state != TRADING and self.collects:
             return False
         return price > self.band_high if side == Side.BUY else price < self.band_low
 

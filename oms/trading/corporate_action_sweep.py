@@ -81,7 +81,8 @@ def apply_to_accounts(state: ExchangeState, action: AppliedAction) -> list[Event
 def _ex_dividend(state: ExchangeState, terms: ActionTerms) -> ExDividend:
     """Orders fall by as many ticks as the last price does."""
     tick = state.listings[terms.symbol].tick_size
-    return ExDividend(-(-payout(terms, 0) // tick) * tick, state.last_order_reference_number)
+    fall = -(-payout(terms, 0) // tick) * tick
+    return ExDividend(fall, state.last_order_reference_number, int(state.takes_night_orders))
 
 
 def _start_sweep(state: ExchangeState, action: AppliedAction) -> list[Event]:
@@ -200,9 +201,9 @@ def _end_orders(state: ExchangeState, terms: ActionTerms) -> list[Event]:
         return end_instrument(state, state.listings[terms.symbol])
     if terms.action == ActionKind.DIVIDEND:
         return cancel_other_orders(state, terms.symbol, _ex_dividend(state, terms))
-    split = tuple(ex_split(state, terms) or ())
+    spared = split.values() if (split := ex_split(state, terms)) else ()
     return cancel_for_everybody(
-        state, CancelReason.CORPORATE_ACTION, terms.symbol, adjustment=split
+        state, CancelReason.CORPORATE_ACTION, terms.symbol, adjustment=spared
     )
 
 

@@ -51,13 +51,15 @@ def adjust_orders(
         dividend.known_through = change.known_through
     if not listing.order_count:
         return []
-    adjust = stage(StageKind.ADJUST_ORDERS, 0, 0, state.last_order_reference_number, *change)
+    adjust = stage(
+        StageKind.ADJUST_ORDERS, 0, 0, state.last_order_reference_number, *change.values()
+    )
     return submit_for(state, listing, (adjust, stage(StageKind.NOTE_ADJUSTED)))
 
 
 def cancel_other_orders(state: ExchangeState, symbol: str, change: ExDividend) -> list[Event]:
     """Start to cancel the orders that do not follow the dividend."""
-    spared = tuple(change) if state.rules.dividends_adjust_orders else ()
+    spared = change.values() if state.rules.dividends_adjust_orders else ()
     return cancel_for_everybody(state, CancelReason.CORPORATE_ACTION, symbol, adjustment=spared)
 
 
@@ -106,7 +108,7 @@ def change_in_place(trading: SpecialTrading, order: Order, change: Callable[[], 
         listing.stops.remove(order)
         change()
         listing.stops.add(order)
-    elif order.level is listing.exits or order.level is listing.triggered:
+    elif any(order.level is each for each in (listing.exits, listing.triggered, listing.for_close)):
         change()
     elif in_midpoint_book(order):
         listing.take_out(order)

@@ -64,5 +64,6 @@ def entry_status(state: ExchangeState, session_name: str, symbol: str) -> answer
         "is_short_of_disk": session.is_short_of_disk,
         "instrument": instrument,
         "pause_ends_ns": 0 if listing is None else pause_ends_ns(listing),
+        "awaits_opening": listing is not None and listing.awaits_opening and not listing.is_halted,
         "next_phase": next_phase and (next_phase[0], TradingState(next_phase[1]).name),
     }

@@ -15,7 +15,7 @@ from replicated_exchange.oms.events import RejectReason
 from replicated_exchange.oms.price import BASIS_POINTS, format_amount, format_price
 from replicated_exchange.oms.state.exchange_state import ExchangeState
 from replicated_exchange.oms.state.order_state import Order, limit_of, terms_of
-from replicated_exchange.oms.state.trading_state import COLLECTING, Listing
+from replicated_exchange.oms.state.trading_state import Listing
 from replicated_exchange.oms.trading import margin_old_rules as old_rules
 from replicated_exchange.oms.trading.margin_refusals import margin_refused, refusal_of_exposure
 from replicated_exchange.oms.trading.risk import Refusal
@@ -59,8 +59,7 @@ def loss_of_order(
         return shares * position.loss_per_share(held_price)
     lowest = limit_of(order)
     if not lowest:
-        is_collected = listing.trading_state in COLLECTING
-        lowest = listing.auction_collar[0] if is_collected else listing.band_low
+        lowest = listing.auction_collar[0] if listing.collects else listing.band_low
         lowest = max(min(lowest, terms_of(order).stop_price or lowest), 1)
     return shares * position.loss_per_share(-lowest)
 

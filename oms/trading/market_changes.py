@@ -227,6 +227,8 @@ def _changes(stages: Stages) -> bool:
 
 @stage_of(StageKind.CANCEL_DAY_ORDERS)
 def _cancel_day_orders(turn: StageRun) -> Stages:
+    if turn.state.system_hours_ended and turn.state.takes_night_orders:
+        return ()  # the day is ended a second time, and the Day orders belong to the next one
     choice = {"is_for_all": True, "spares_lasting": True, "ends_day": True}
     turn.events += start_cancel(turn.state, CancelReason.EXPIRED, **choice)
     return ()

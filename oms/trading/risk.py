@@ -24,7 +24,7 @@ from replicated_exchange.matching.types import (
     Side,
     TimeInForce,
 )
-from replicated_exchange.oms.events import RejectReason
+from replicated_exchange.oms.events import RejectReason, TradingState
 from replicated_exchange.oms.price import HIGHEST_PRICE
 from replicated_exchange.oms.state.order_state import (
     Order,
@@ -34,7 +34,7 @@ from replicated_exchange.oms.state.order_state import (
     terms_of,
 )
 from replicated_exchange.oms.state.reference_data import Account
-from replicated_exchange.oms.state.trading_state import COLLECTING, ENTRY_REFUSED, TRADING, Listing
+from replicated_exchange.oms.state.trading_state import ENTRY_REFUSED, TRADING, Listing
 from replicated_exchange.oms.version import Rules
 
 Refusal: TypeAlias = tuple[RejectReason, int | str, int | str]
@@ -54,6 +54,11 @@ _PLAIN_TIMES: Final = _TIMES_IN_FORCE - {TimeInForce.GTD, *FOR_AUCTIONS}
 def check_trading_state(order: Order, listing: Listing, account: Account) -> Refusal | None:
     reason = ENTRY_REFUSED[listing.trading_state]
     return None if reason is None else (reason, listing.trading_state, "")
+
+
+def check_lasting_halt(order: Order, listing: Listing, account: Account) -> Refusal | None:
+    """Reject an order for a closed instrument that will be halted again when the day starts."""
+    return (RejectReason.HALTED, int(TradingState.HALTED), "") if listing.is_halted else None
 
 
 def check_side(order: Order, listing: Listing, account: Account) -> Refusal | None:
@@ -140,7 +145,7 @@ def highest_price(order: Order, listing: Listing) -> int:
     """The value per share of an order without a limit: the upper edge of the band, or of the
     auction collar while orders are collected; or its stop price if that is higher."""
     highest = listing.band_high
-    if listing.trading_state in COLLECTING:
+    if listing.collects:
         _, highest = listing.auction_collar
     # An invalid stop price is rejected later; clamp it so that the value fits in an event.
     return max(highest, min(terms_of(order).stop_price, HIGHEST_PRICE))
@@ -169,7 +174,9 @@ def price_to_hold(order: Order, listing: Listing, rules: Rules) -> int:
         price = max(price, listing.band_high)
     if _waits_for_trigger(order):
         return max(price, _first_stop_price(order, listing))
-    if listing.trading_state in COLLECTING or order.time_in_force in FOR_AUCTIONS:
+    if order.time_in_force in FOR_AUCTIONS or (
+        listing.trading_state != TRADING and listing.collects
+    ):
         price = max(price, listing.auction_reference)
     return max(price, listing.book.best_bid or 0)
 
@@ -200,7 +207,7 @@ def refusal_of_worst_value(
         if value <= account.max_order_value:
             return None
         return RejectReason.ORDER_VALUE_TOO_LARGE, value, account.max_order_value
-    is_collected = order.side != BUY and listing.trading_state in COLLECTING
+    is_collected = order.side != BUY and listing.collects
     if not (is_collected and rules.values_sales_at_the_auction_price):
         return None
     price = listing.auction_reference

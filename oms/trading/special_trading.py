@@ -36,7 +36,7 @@ from replicated_exchange.oms.state.order_state import (
     set_closing,
     with_first_terms,
 )
-from replicated_exchange.oms.state.trading_state import COLLECTING, TRADING
+from replicated_exchange.oms.state.trading_state import TRADING
 from replicated_exchange.oms.state.work import Cursor, JobKind
 from replicated_exchange.oms.state.work_progress import Progress
 from replicated_exchange.oms.terms import Terms
@@ -394,7 +394,7 @@ class SpecialTrading(Midpoint):
         may_insist = order is self._requested and not is_inside
         if may_insist and band_pauses.starts_call(self.state, listing, order):
             self.start_call()
-        if listing.trading_state in COLLECTING:
+        if listing.collects:
             self._report_deleted(replaced_number)
             listing.collected.add(order)
         elif isinstance(order, SpecialOrder) and order.is_pegged:

@@ -41,14 +41,15 @@ def ex_split(state: ExchangeState, terms: ActionTerms) -> ExSplit | None:
     if not (terms.is_forward_split and state.rules.splits_adjust_orders):
         return None
     listing = state.listings[terms.symbol]
-    return ExSplit(terms.new_shares, terms.old_shares, listing.tick_size, listing.auction_reference)
+    prices = listing.tick_size, listing.auction_reference
+    return ExSplit(terms.new_shares, terms.old_shares, *prices, int(state.takes_night_orders))
 
 
 def split_orders(state: ExchangeState, listing: Listing, split: ExSplit) -> list[Event]:
     """Start to adjust the orders."""
     if not listing.order_count:
         return []
-    adjust = stage(StageKind.SPLIT_ORDERS, 0, 0, state.last_order_reference_number, *split)
+    adjust = stage(StageKind.SPLIT_ORDERS, 0, 0, state.last_order_reference_number, *split.values())
     return submit_for(state, listing, (adjust, stage(StageKind.NOTE_ADJUSTED)))
 
 

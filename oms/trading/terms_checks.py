@@ -31,7 +31,7 @@ from replicated_exchange.oms.state.order_state import (
     is_delayed,
     terms_of,
 )
-from replicated_exchange.oms.state.trading_state import COLLECTING, Listing
+from replicated_exchange.oms.state.trading_state import Listing
 from replicated_exchange.oms.terms import NO_TERMS, Instruction, Terms
 from replicated_exchange.oms.trading import midpoint_checks
 from replicated_exchange.oms.trading.risk import Refusal
@@ -150,9 +150,10 @@ def _refusal_of_state(order: Order, listing: Listing) -> Refusal | None:
     that is over or not imminent."""
     state = listing.trading_state
     found = ""
-    if order.time_in_force == TimeInForce.AT_THE_OPEN and state not in _BEFORE_THE_OPENING:
+    is_for_open = order.time_in_force == TimeInForce.AT_THE_OPEN
+    if is_for_open and not (state in _BEFORE_THE_OPENING or listing.awaits_opening):
         found = f"time_in_force {order.time_in_force}"
-    if state in COLLECTING:
+    if listing.collects:
         terms = terms_of(order)
         has_condition = terms.min_qty or terms.instructions & ONLY_WHILE_TRADING
         if order.time_in_force in _IMMEDIATE:

@@ -50,6 +50,8 @@ _SHARED_LOOP: Final = {
     "fix.test_exchange": True,
 }
 """Idle nodes leave the processor to the user's code, and their files are small."""
+_UNLIKE_A_NEW_EXCHANGE: Final = {"trading_day.night_orders": False}
+"""Users' tests rely on the rejection of an order after the close."""
 _JUMPS: Final = {"trading_day.call_after_outage_s": 0}
 """A jump is no outage."""
 _VIRTUAL_TIME: Final = {"cluster.heartbeat_ms": 500, "cluster.suspect_after_ms": 1_500, **_JUMPS}
@@ -80,6 +82,7 @@ def write_configuration(
     of a schedule for which the user has set no calendar. Raises ValueError."""
     sample = tomllib.loads(default_text(config=new_config(with_pages=True, with_prices=True)))
     try:
+        _update(sample, _UNLIKE_A_NEW_EXCHANGE)
         document = sample if source is None else _market_of(source)
         feed_session = system.token_hex(5).upper()
         own = {"cluster.id": new_cluster_id(), "marketdata.feed_session": feed_session}

@@ -188,6 +188,7 @@ def test_only_what_nodes_say_themselves_cannot_be_submitted():
         CommandKind.GATEWAY_LOST,
         CommandKind.SET_SHORT_DISKS,
         CommandKind.START_TRADE_DATE,
+        CommandKind.SET_NIGHT_ORDERS,
         CommandKind.REOPEN_MARKET,
         CommandKind.START_AUDIT_TREE,
         CommandKind.CONTINUE_WORK,

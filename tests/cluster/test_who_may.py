@@ -236,6 +236,7 @@ MAY_SUBMIT: Final[dict[int, str | None]] = {
     CommandKind.GATEWAY_LOST: None,
     CommandKind.SET_SHORT_DISKS: None,
     CommandKind.START_TRADE_DATE: None,
+    CommandKind.SET_NIGHT_ORDERS: None,
     CommandKind.REOPEN_MARKET: None,
     CommandKind.START_AUDIT_TREE: None,
     CommandKind.CLOCK_TICK: None,

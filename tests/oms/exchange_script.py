@@ -30,7 +30,7 @@
     open CLIENT1 on GW1 [cancel-on-disconnect] [reset]      close CLIENT1 on GW1      lost GW1
     trading AAPL HALTED T1        trading all TRADING       load    restart    wait 5    end of day
     day 20260302: PRE_OPEN 10, OPENING_AUCTION 20, TRADING 30, CLOSED 90[; hours from 30 and 10]
-    resume AAPL|all [R4]
+    resume AAPL|all [R4]          night orders on|off
     outage of 20260302: TRADING not before 45[, CLOSED not before 90][, awaits gateways]
     parts of 2    next part    bust 1-3 WHY    midpoint book AAPL on|off
     delay AAPL 3 ms    batch AAPL 3 ms    at 4 ms[ drawing WORD][ with a new leader]
@@ -214,6 +214,7 @@ COMMANDS = {
         r"(?: only (?P<only>[0-9 ]+))?"
     ),
     "describe": re.compile(rf"{NAMES} asks about its account{REQUEST}"),
+    "night_orders": re.compile(r"night orders (?P<switch>on|off)"),
     "add_user": re.compile(r"add user (?P<name>\S+) of (?P<account>\S+)"),
     "add_session": re.compile(r"add session (?P<name>\S+) of (?P<account>\S+)"),
     "add_account": re.compile(
@@ -452,6 +453,9 @@ class ScriptPlayer(AccountLines, IndexLines, RoutingLines):
     def _describe(self, session, request) -> DescribeAccount:
         number = self._next_msg_seq_num(session)
         return DescribeAccount(CommandKind.DESCRIBE_ACCOUNT, session, number, request)
+
+    def _night_orders(self, switch) -> tuple:
+        return CommandKind.SET_NIGHT_ORDERS, switch == "on"
 
     def _add_user(self, name, account) -> AddUser:
         return AddUser(CommandKind.ADD_USER, name, account, 2, ("", "", b""))

@@ -199,6 +199,7 @@ SAMPLES = {
     30: LOAD,
     31: OPEN_MARKET,
     32: (32,),
+    165: (CommandKind.SET_NIGHT_ORDERS, True),
     33: (CommandKind.SCHEDULE_TRADING_DAY, 20260302, ((100, 3), (200, 2), (300, 0)), (200, 100)),
     34: (34, "AAPL", ""),
     35: (35, 20260302, ((1, 250),), False),

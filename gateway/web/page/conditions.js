@@ -8,6 +8,7 @@ import { namedTime } from "./times.js";
  */
 
 const COLLECTS = "Orders are collected for the auction. Those that must trade at once are rejected.";
+const QUEUES = "New orders wait for the next opening, and can be changed or cancelled until then. Those that must trade at once are rejected.";
 
 /** Of each state of an instrument: its name, the end of the banner's title, and its effect. @type {Record<string, string[]>} */
 export const STATES = {
@@ -92,12 +93,13 @@ export function conditionsOf({ user, outage, status, connected, wasConnected, sy
   }
   if (portfolio?.call) add("bad", "Call", "Your account has a margin call and may only reduce positions", portfolio.call);
   if (status?.instrument?.symbol === symbol && status.instrument.state !== "TRADING") {
-    const { state, reason, isHeld, until } = status.instrument;
-    const [label, is, effect] = STATES[state];
+    const { state, reason, isHeld, until, queuesOrders } = status.instrument;
+    const [label, is, usualEffect] = STATES[state];
+    const effect = queuesOrders ? QUEUES : usualEffect;
     const why = reason === "LUDP" ? "The market has moved beyond the price band. " : "";
     const next = until ? ` This lasts at least until ${namedTime(until)}.` : !isHeld && status.nextPhase
       ? ` Next in the schedule: ${STATES[status.nextPhase.state][0].toLowerCase()} at ${namedTime(status.nextPhase.timestamp)}.` : "";
-    add(effect === COLLECTS ? "plain" : "bad", label, `${symbol} ${is}${reason && ` (${reason})`}`, why + effect + next);
+    add(effect === COLLECTS || queuesOrders ? "plain" : "bad", label, `${symbol} ${is}${reason && ` (${reason})`}`, why + effect + next);
   }
   if (wasConnected && !connected) {
     add("plain", "", "The stream is interrupted", "Prices and lists are old until the page has connected again.");

@@ -31,7 +31,7 @@ import { savedTheme } from "./theme.js";
  * @typedef {{scope: string, name: string, symbol: string, status: string}} Restriction
  * @typedef {{user: string, hasLeader: boolean, hasMarketData: boolean, isCounted: boolean | null,
  *   instruments: number | null, restrictions: Restriction[], isDiskNearlyFull: boolean | null,
- *   instrument: {symbol: string, state: string, reason: string, isHeld: boolean, until?: string} | null,
+ *   instrument: {symbol: string, state: string, reason: string, isHeld: boolean, until?: string, queuesOrders?: boolean} | null,
  *   verification: string | null, maxOrderQuantity: number | null, maxOrderValue: string | null,
  *   round: {number: number, isOver: boolean, ends: string | null, remainingMs: number | null} | null,
  *   closeOuts: {symbol: string, lacking: number, date: string, isRestricted: boolean}[],

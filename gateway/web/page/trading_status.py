@@ -58,13 +58,15 @@ class CloseOut(Struct):
 
 class InstrumentState(Struct, omit_defaults=True):
     """The trading state of an instrument. `isHeld`: only an operator changes it. `until` is
-    the end of a pause or of its call, which may be extended once."""
+    the end of a pause or of its call, which may be extended once. `queuesOrders`: it is closed, but
+    new orders are accepted and wait for the opening."""
 
     symbol: str
     state: str
     reason: str
     isHeld: bool
     until: str = ""
+    queuesOrders: bool = False
 
 
 class Phase(Struct):
@@ -173,6 +175,7 @@ class TradingStatusHandlers:
             raise ApiError(Code.NOT_FOUND, detail)
         limits = facts.get("order_limits")
         until = time_text(ends_ns) if (ends_ns := facts.get("pause_ends_ns")) else ""
+        queues_orders = facts.get("awaits_opening", False)
         return TradingStatus(
             user=user.name,
             hasLeader=True,
@@ -180,7 +183,7 @@ class TradingStatusHandlers:
             isCounted=facts["is_counted"],
             instruments=facts["instruments"],
             restrictions=[*starmap(Restriction, facts["restrictions"])],
-            instrument=instrument and InstrumentState(*instrument, until),
+            instrument=instrument and InstrumentState(*instrument, until, queues_orders),
             nextPhase=phase and Phase(time_text(phase[0]), phase[1]),
             isDiskNearlyFull=facts.get("is_short_of_disk", False),  # an older node has no such fact
             closeOuts=[

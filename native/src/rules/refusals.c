@@ -55,7 +55,7 @@ static Outcome reject_number(Run *run, const Command *command, int reason, wide 
     return reject(run, command, refusal);
 }
 
-/* Whether oms.trading.odd_lots.checks_for may let an odd lot pass. */
+/* Whether oms.trading.check_exemptions.checks_for may let an odd lot pass. */
 static bool may_close_odd_lot(const Run *run, const Command *command)
 {
     bool fits = true;

@@ -79,6 +79,7 @@ from replicated_exchange.oms.state.kyc_findings import KycFindings
 from replicated_exchange.oms.state.linked_orders import OrderLists
 from replicated_exchange.oms.state.lost_history import LostHistory
 from replicated_exchange.oms.state.mark_rules import MarkRules
+from replicated_exchange.oms.state.night_orders import NightOrders
 from replicated_exchange.oms.state.operator_tasks import Tasks, row_without_secrets
 from replicated_exchange.oms.state.order_amounts import OrderAmounts
 from replicated_exchange.oms.state.paper_accounts import PaperAccounts
@@ -210,6 +211,7 @@ SECTIONS: Final[dict[str, Callable[[Iterable[Part]], Any]]] = {
     "partitions": Partitions,
     "summaries": Summaries,
     "paper_accounts": PaperAccounts,
+    "night_orders": NightOrders,
 }
 """Fields of ExchangeState that store themselves: `rows()` yields tuples of plain values, none while
 the field has its initial value, and the class takes these rows back (with lists for tuples)."""
