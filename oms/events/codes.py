@@ -206,7 +206,8 @@ class RejectReason(IntEnum):
     change`."""
     MARKET_CLOSED = 14  # found: trading state
     """The instrument is closed.
-    Remedy: Wait until it opens. Without a schedule, an operator types `exchange market open`."""
+    Remedy: Wait until it opens. Without a schedule, an operator types `exchange market open`. With
+    `trading_day.night_orders`, orders from the web are accepted once the day has ended."""
     HALTED = 15  # found: trading state
     """Trading in the instrument is halted.
     Remedy: Wait until it resumes; you can still cancel orders. `exchange market status` shows the
@@ -355,9 +356,10 @@ class RejectReason(IntEnum):
     """This sale and the open ones are for more shares than the account holds.
     Remedy: Lower the quantity. To sell short, send a separate order with the side sell short from a
     margin account."""
-    SHORT_SALE_NOT_ALLOWED = 60
-    """A cash account cannot sell short.
-    Remedy: Ask the operator to make it a margin account with `exchange accounts type`."""
+    SHORT_SALE_NOT_ALLOWED = 60  # limit: the shares of exits that are in the way, or ""
+    """A cash account cannot sell short. A strategy's sale is short if exits hold its shares.
+    Remedy: Cancel those exits, or ask the operator to make it a margin account with `exchange
+    accounts type`."""
     SHARES_NOT_LOCATED = 61
     """The instrument is hard to borrow, and the short sale exceeds the account's locate.
     Remedy: Ask the operator for a locate, which `exchange accounts locate` gives."""

@@ -6,7 +6,6 @@ from __future__ import annotations
 from typing import NamedTuple
 
 from replicated_exchange.matching.types import BUY, LASTING, PEGGED, STOPS
-from replicated_exchange.oms.named_tuples import values_before
 from replicated_exchange.oms.price import HIGHEST_PRICE
 from replicated_exchange.oms.state.order_state import Order, SpecialOrder
 
@@ -20,7 +19,7 @@ class ExDividend(NamedTuple):
 
     def values(self) -> tuple[int, ...]:
         """The fields; that of rules 8 only if it is in use."""
-        return self[:] if self.is_at_night else values_before(self, "is_at_night")
+        return self[:] if self.is_at_night else self[:-1]
 
     def spares(self, order: Order) -> bool:
         """Whether an order that is not adjusted yet can follow the change."""

@@ -15,7 +15,7 @@ import requests  # noqa: E402
 from alpaca.common.exceptions import APIError  # noqa: E402
 from alpaca.data.live import StockDataStream  # noqa: E402
 from alpaca.trading.client import TradingClient  # noqa: E402
-from alpaca.trading.requests import LimitOrderRequest  # noqa: E402
+from alpaca.trading.requests import LimitOrderRequest, MarketOrderRequest, ReplaceOrderRequest  # noqa: E402
 from alpaca.trading.stream import TradingStream  # noqa: E402
 
 PATIENCE_S = 60
@@ -110,3 +110,35 @@ def test_a_bot_meets_faults_and_keeps_both_streams_over_a_night(venue, bot):
 
     assert venue.provoke("disconnect", "ACC1")["result"] == "streams ended: 2"
     until(lambda: len(bot.sockets() - sockets) == 2)
+
+
+def test_a_bot_orders_in_the_evening():
+    settings = {"trading_day.enabled": True, "trading_day.night_orders": True}
+    with Exchange(
+        start="2019-03-08T18:00",
+        real_pace=True,
+        settings=settings,
+        instruments={"AAPL": 100, "MSFT": 50},
+        accounts={"ANN": 10_000, "BOB": {}},
+        positions={"ANN": {"MSFT": 20}},
+    ) as venue:
+        client = TradingClient(*venue.credentials("ANN")[2:], url_override=venue.web_url)
+        buy = {"symbol": "AAPL", "side": "buy", "time_in_force": "day"}
+        exits = {"take_profit": {"limit_price": 110}, "stop_loss": {"stop_price": 90}}
+        assert not client.get_clock().is_open
+        limit = client.submit_order(LimitOrderRequest(**buy, qty=5, limit_price=99))
+        orders = [
+            client.submit_order(MarketOrderRequest(**buy, notional=1_000)),
+            client.submit_order(MarketOrderRequest(**buy, qty=3, order_class="bracket", **exits)),
+            client.replace_order_by_id(limit.id, ReplaceOrderRequest(limit_price=103)),
+            client.close_position("MSFT"),
+        ]
+        assert {each.status.value for each in orders} == {"new"}
+        with pytest.raises(APIError, match="IOC"):
+            client.submit_order(MarketOrderRequest(**buy | {"time_in_force": "ioc"}, qty=1))
+
+        venue.trader("BOB").sell("AAPL", 100, 102)
+        venue.trader("BOB").buy("MSFT", 100, 50)
+        venue.jump_to("2019-03-11T09:31")
+        filled = [client.get_order_by_id(each.id).filled_qty for each in orders]
+        assert filled == ["9", "3", "5", "20"]
