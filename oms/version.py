@@ -156,6 +156,8 @@ class Rules:
         """An order that only closes a position passes the limits of the day."""
         self.sales_use_up_locates = since_5
         """A locate covers the short sales of its day, whatever the position."""
+        self.names_exits_of_a_sale = since_8
+        """The rejection of a short sale in a cash account says if exits hold its shares."""
         self.firm_limits_block = since_8
         """A risk user's limit on the loss or the net value blocks, unless an action is chosen."""
         self.warns_each_session = since_8

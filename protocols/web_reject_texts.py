@@ -126,8 +126,8 @@ _TEXTS: Final[dict[int, str]] = {
         "before you repeat it"
     ),
     RejectReason.SHORT_SALE_NOT_MARKED: "the account has {limit} shares, fewer than its orders "
-    "would sell ({found}): lower the quantity. A short sale must be a separate order, and needs a "
-    "margin account",
+    "would sell ({found}): lower the quantity, or cancel open sales, which include the exits of a "
+    "bracket. A short sale must be a separate order, and needs a margin account",
     RejectReason.SHORT_SALE_NOT_ALLOWED: "a cash account cannot sell short ({found})",
     RejectReason.SHARES_NOT_LOCATED: "the exchange has no located shares for this short sale: "
     "{found}. Sell only the shares that the account has, or ask the operator for a locate",
@@ -177,6 +177,11 @@ def _text(reason: RejectReason, found: int | str, limit: int | str, symbol: str)
         return (
             f"time in force {TimeInForce(int(limit)).name} cannot change to {asked}: cancel the "
             "order and enter another one"
+        )
+    if reason is RejectReason.SHORT_SALE_NOT_ALLOWED and limit:
+        return (
+            f"exits (take-profit or stop-loss orders) hold {limit} of the shares ({found}): "
+            "cancel the exits before you sell these shares"
         )
     if reason is RejectReason.STATUS_SUSPENDED and limit == Status.HALTED:
         return f"{found} is halted by the kill switch"

@@ -383,7 +383,9 @@ def _refusal_of_sale(position: Position, side: int, shares: int, rules: Rules) -
     if side == SELL:
         return _refusal_of_long_sale(position, shares)
     if position.account.account_type == _CASH:
-        return RejectReason.SHORT_SALE_NOT_ALLOWED, _where(position), ""
+        in_exits = _shares_in_the_way(position, shares) if rules.names_exits_of_a_sale else 0
+        limit = f"{in_exits:,}" if in_exits else ""
+        return RejectReason.SHORT_SALE_NOT_ALLOWED, _where(position), limit
     if not position.security.is_hard_to_borrow:
         return None
     most = max(position.quantity + position.located, 0)
@@ -392,6 +394,13 @@ def _refusal_of_sale(position: Position, side: int, shares: int, rules: Rules) -
     if position.open_sell + shares <= most:
         return None
     return RejectReason.SHARES_NOT_LOCATED, _open_sales(position, shares), f"{most:,}"
+
+
+def _shares_in_the_way(position: Position, shares: int) -> int:
+    """The shares that exits hold, if a sale is short only because of them; otherwise 0."""
+    in_exits = position.exits.shares[False] if position.exits else 0
+    excess = position.open_sell + shares - position.quantity
+    return in_exits if 0 < excess <= in_exits else 0
 
 
 def _refusal_of_long_sale(position: Position, shares: int) -> Refusal | None:
