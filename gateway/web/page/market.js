@@ -45,7 +45,23 @@ export async function loadInstruments() {
   }
   store.set({ instruments, favourites: savedFavourites() });
   if (!store.state.symbol) selectFromAddress();
-  if (!store.state.symbol) select(listedSymbols(store.state)[0] ?? "");
+  if (store.state.symbol) return;
+  const first = await firstSymbol();
+  if (!store.state.symbol) select(first); // the user may have chosen one meanwhile
+}
+
+/** The first favourite, or else the first instrument that has a price, or else the first of all. */
+async function firstSymbol() {
+  const symbols = listedSymbols(store.state);
+  if (symbols.length < 2 || store.state.favourites.includes(symbols[0])) return symbols[0] ?? "";
+  try {
+    const { quotes } = await requestOnce("GET", "/v1/quotes");
+    const priced = new Set();
+    for (const each of quotes) if (each.last ?? each.bid ?? each.ask) priced.add(each.symbol);
+    return symbols.find((each) => priced.has(each)) ?? symbols[0];
+  } catch {
+    return symbols[0]; // the page works without market data
+  }
 }
 
 function favouritesKey() {
