@@ -17,23 +17,20 @@ from typing import Any, Final
 from replicated_exchange.bars.reading import BarsSource, for_an_exchange, read_bars
 from replicated_exchange.bars.series import DAY_S, Bar
 from replicated_exchange.cluster.machine import system
+from replicated_exchange.embedded.bar_jumps import ALWAYS_OPEN, Phases, plan_jump
 from replicated_exchange.embedded.commands import Command
 from replicated_exchange.embedded.configuration import Members
 from replicated_exchange.embedded.services import Services
 from replicated_exchange.exchange.config.file import Config
 from replicated_exchange.exchange.config.process_table import MARKET_DATA
+from replicated_exchange.exchange.config.settings import trading_days
 from replicated_exchange.exchange.config.simulated_traders import ACCOUNTS
 from replicated_exchange.exchange.terminal.output import listed
 from replicated_exchange.market.live.bar_desk import BarDesk, Play
 from replicated_exchange.market.live.bar_history import at_own_times, store_past
 from replicated_exchange.market.live.bar_path import on_tick
 from replicated_exchange.market.live.bar_set_up import EMBEDDED_PLAY, terms_of
-from replicated_exchange.market.live.bar_times import (
-    CALL_AHEAD_NS,
-    OwnTimes,
-    ended_by,
-    started_before,
-)
+from replicated_exchange.market.live.bar_times import OwnTimes, ended_by, started_before
 from replicated_exchange.market.messages import SECOND_NS
 from replicated_exchange.oms.events import TradingState
 from replicated_exchange.oms.local_time import local_date, local_time_ns
@@ -44,8 +41,6 @@ from replicated_exchange.oms.state.trading_state import COLLECTING
 _EARLIEST_NS: Final = int(datetime(1980, 1, 2, tzinfo=UTC).timestamp()) * SECOND_NS
 _MINUTE_NS: Final = 60 * SECOND_NS
 _DAY: Final = timedelta(days=1)
-_ALL_TRADED: Final = 15
-"""A jump trades all bars of a date of which it passes at most so many."""
 _POLL_S: Final = 0.05
 _POLLS: Final = 200
 _PACKAGE: Final = str(Path(__file__).parents[1])
@@ -174,25 +169,12 @@ class BarMarket:
         """The stops within one date, each with the times up to which instruments then play. Adds
         the bars without a stop to `skipped`."""
         stops: dict[int, dict[str, int]] = defaultdict(dict)
-        day, has_orders = services.config.trading_day, _users_have_orders(services)
+        phases, has_orders = _phases(services.config, span.start), _users_have_orders(services)
         for symbol, desk in self.play.desks.items():
-            series = desk.series
-            places = range(ended_by(series, span.start), started_before(series, span.stop))
-            bars = [series[place] for place in places]
-            times = {}
-            if series.length_s < DAY_S:
-                bars = _in_hours(services.config, bars) if bars and day.enabled else bars
-                traded = _traded_in_a_jump(bars, has_orders)
-                skipped[symbol] += (bar for bar in bars if bar not in traded)
-                times = {bar.start_ns: min(bar.end_ns, span.stop) for bar in traded}
-            for place in places if series.length_s >= DAY_S else ():
-                path = desk.path_of(series[place], place)
-                times |= {each: each for each in map(path.time_of, path.turns)}
-            if bars and day.enabled:
-                times[bars[0].start_ns - CALL_AHEAD_NS] = 0
-            for time_ns, until_ns in sorted(times.items()):
-                if time_ns < span.stop:
-                    stops[max(time_ns // SECOND_NS * SECOND_NS, span.start)][symbol] = until_ns
+            plan = plan_jump(desk, span, phases, has_orders)
+            skipped[symbol] += plan.skipped
+            for time_ns, until_ns in plan.stops.items():
+                stops[time_ns][symbol] = until_ns
         return stops
 
     async def _play(self, services: Services, until_ns: Mapping[str, int]) -> None:
@@ -211,26 +193,12 @@ class BarMarket:
         )
 
 
-def _in_hours(config: Config, bars: Sequence[Bar]) -> list[Bar]:
-    """Those bars of one date that meet continuous trading or the closing auction."""
-    day = config.trading_day
-    today = local_date(bars[-1].start_ns, day.time_zone)
-    times = day.continuous, day.closing_auction or day.close, day.close
-    open_ns, call_ns, close_ns = (local_time_ns(today, each, day.time_zone) for each in times)
-    inside = (bar for bar in bars if bar.end_ns > open_ns and bar.start_ns < close_ns)
-    return [bar for bar in inside if bar.start_ns < call_ns or bar.end_ns >= close_ns]
-
-
-def _traded_in_a_jump(bars: Sequence[Bar], has_orders: bool) -> set[Bar]:
-    """Of the bars of one date: the first, the last two, and those with the high and the low. For
-    open orders, also each that goes beyond all earlier ones, where a price is first reached."""
-    if len(bars) <= _ALL_TRADED:
-        return set(bars)
-    highs, lows = [bars[1]], [bars[1]]  # the extremes of the first may have passed
-    for bar in bars[2:]:
-        highs += [bar] * (bar.high > highs[-1].high)
-        lows += [bar] * (bar.low < lows[-1].low)
-    return {bars[0], *bars[-2:], *(highs + lows if has_orders else (highs[-1], lows[-1]))}
+def _phases(config: Config, now_ns: int) -> Phases:
+    """Those of the running or the next trading day."""
+    if (days := trading_days(config)) is None:
+        return ALWAYS_OPEN
+    schedule = days.schedule_at(now_ns)
+    return schedule.phases if schedule else ()
 
 
 def _states(services: Services) -> list[ExchangeState]:

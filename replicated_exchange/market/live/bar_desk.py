@@ -21,7 +21,7 @@ from replicated_exchange.cluster.machine import system
 from replicated_exchange.cluster.machine.waits import wait_at_most
 from replicated_exchange.exchange.config.simulated_traders import SEATS
 from replicated_exchange.market.live.bar_path import BarPath, on_tick
-from replicated_exchange.market.live.bar_times import OwnTimes, PacedTimes
+from replicated_exchange.market.live.bar_times import OwnTimes, PacedTimes, closing_ns
 from replicated_exchange.market.live.desk import Tick
 from replicated_exchange.market.live.driver import Session
 from replicated_exchange.market.messages import SECOND_NS, Cancel, Enter, Report, ReportKind
@@ -151,12 +151,13 @@ class BarDesk:
         due = path.place_at(until_ns)
         if self._done >= max(due, 0):
             await self._step(path.prices[self._done], 0)
-        while self._done < due and system.time_ns() < path.bar.end_ns:
-            place = path.next_place(self._done, due, has_strides=has_strides)
-            shares = self._shares_for(path, place)
-            if not await self._step(path.prices[place], shares, is_open=not place):
-                return
-            self._done = place
+        for goal in path.landmarks(self._done, due, self.instrument.lot_size):
+            while self._done < goal and system.time_ns() < path.bar.end_ns:
+                place = path.next_place(self._done, goal, has_strides=has_strides)
+                shares = self._shares_for(path, place)
+                if not await self._step(path.prices[place], shares, is_open=not place):
+                    return
+                self._done = place
 
     def _shares_for(self, path: BarPath, place: int) -> int:
         lot = self.instrument.lot_size
@@ -165,7 +166,8 @@ class BarDesk:
     async def _call(self, until_ns: int) -> None:
         """Take part in an auction of the schedule, a pause or an operator."""
         if (path := self._path) is not None:
-            due = max(path.place_at(until_ns), 0)
+            is_closing = closing_ns(path.bar) <= system.time_ns()
+            due = path.last if is_closing else max(path.place_at(until_ns), 0)
             place = due if self._done >= 0 or due == path.last else 0
             await self._enter_call(self._moved(path.prices[place]), self._shares_for(path, place))
         elif self._last_close:

@@ -18,6 +18,16 @@ SHORTEST_NS: Final = 10 * SECOND_NS
 """A bar does not start in a slot of which less remains."""
 CALL_AHEAD_NS: Final = 5 * SECOND_NS
 """The orders for an opening auction are entered so long before their bar."""
+CLOSE_AHEAD_NS: Final = 90 * SECOND_NS
+"""The collar of a closing auction widens only until a minute before its end."""
+_LONG_NS: Final = 10 * 60 * SECOND_NS
+
+
+def closing_ns(bar: Bar) -> int:
+    """The time from which an auction call gets orders at the close of a bar. A short bar keeps its
+    close until the end."""
+    is_long = bar.end_ns - bar.start_ns >= _LONG_NS
+    return bar.end_ns - CLOSE_AHEAD_NS if is_long else bar.end_ns
 
 
 def ended_by(series: Series, time_ns: int) -> int:
