@@ -134,7 +134,7 @@ def test_a_bot_orders_in_the_evening():
             client.close_position("MSFT"),
         ]
         assert {each.status.value for each in orders} == {"new"}
-        with pytest.raises(APIError, match="IOC"):
+        with pytest.raises(APIError, match="ioc are not accepted"):
             client.submit_order(MarketOrderRequest(**buy | {"time_in_force": "ioc"}, qty=1))
 
         venue.trader("BOB").sell("AAPL", 100, 102)

@@ -263,7 +263,8 @@ def test_a_node_gets_what_the_file_says(tmp_path: Path) -> None:
     assert settings.data_dir == tmp_path / "data" / "node-2"
     assert settings.durability is Durability.MEMORY
     zone, load_command, start_ledger, margin_rules, limit, *later = settings.first_commands
-    opening, names, state_command = later
+    opening, names, night_orders, state_command = later
+    assert night_orders == (CommandKind.SET_NIGHT_ORDERS, True)
     assert ("instrument", "AAPL", "name", config.instruments[0].name) in names.rows
     assert limit.limit == 10_000_000_0000
     assert zone == (CommandKind.SET_TIME_ZONE, "America/New_York")
