@@ -57,7 +57,7 @@ def plan_jump(desk: BarDesk, span: range, phases: Phases, has_orders: bool) -> J
     stops = [*_before_phases(phases)]
     for bar in traded:
         if series.length_s >= DAY_S or bar in at_phases:
-            stops += _along(desk.path_of(bar, place_of[bar]))
+            stops += _along(desk.path_of(bar, place_of[bar]), phases)
         else:
             stops.append(Stop(bar.start_ns, bar.end_ns))
     skipped = [e._replace(volume=played_lots(e, lot) * lot) for e in bars if e not in traded]
@@ -84,9 +84,12 @@ def _traded_in_a_jump(bars: Sequence[Bar], has_orders: bool) -> set[Bar]:
     return {bars[0], *bars[-2:], *(highs + lows if has_orders else (highs[-1], lows[-1]))}
 
 
-def _along(path: BarPath) -> Iterator[Stop]:
-    """The turns of a bar. The close comes early, because at the real pace a busy computer needs
-    longer for it than the few seconds that the bar has left."""
+def _along(path: BarPath, phases: Phases) -> Iterator[Stop]:
+    """The turns of a bar. Its close and its last trade before a phase come early, because at the
+    real pace a busy computer needs longer for them than a few seconds."""
+    for start_ns, _ in phases:
+        if path.bar.start_ns < start_ns - CLOSE_AHEAD_NS and start_ns < path.bar.end_ns:
+            yield Stop(start_ns - CLOSE_AHEAD_NS, start_ns)
     *earlier, close_ns = map(path.time_of, path.turns)
     yield from (Stop(each, each) for each in earlier)
     yield Stop(max(min(closing_ns(path.bar), close_ns), earlier[-1]), close_ns)

@@ -94,7 +94,7 @@ def random_rows(random: Random, starts: Sequence[str], swing: float) -> list[str
 @pytest.mark.parametrize(
     ("seed", "minutes", "settings"),
     [
-        (1, 1, SHORT_DAY),
+        pytest.param(1, 1, SHORT_DAY, marks=pytest.mark.slow),
         pytest.param(2, 1, {}, marks=pytest.mark.slow),
         pytest.param(3, 5, WITH_A_CALL, marks=pytest.mark.slow),
     ],
@@ -114,6 +114,16 @@ def test_intraday_bars(
     course = path, "2024-03-06T09:29:45", settings, ["09:30:28", "09:36:28", "09:37:08"]
     interval = f"{minutes}m"
     assert seen(*course, Exchange.jump_to, interval) == seen(*course, wait, interval)
+
+
+def test_a_short_day_of_minute_bars(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(bar_path, "_STEPS_MAX", 12)
+    path = file_of(
+        tmp_path, *random_rows(Random(4), ["2024-03-06 09:30", "2024-03-06 09:31"], 0.04)
+    )
+    day = {"trading_day.closing_auction": "09:30:30", "trading_day.close": "09:30:40"}
+    course = path, "2024-03-06T09:29:50", SCHEDULE | day, ["09:30:34", "09:30:44"]
+    assert seen(*course, Exchange.jump_to, "1m") == seen(*course, wait, "1m")
 
 
 @pytest.mark.slow

@@ -169,9 +169,17 @@ class BarDesk:
             is_closing = closing_ns(path.bar) <= system.time_ns()
             due = path.last if is_closing else max(path.place_at(until_ns), 0)
             place = due if self._done >= 0 or due == path.last else 0
-            await self._enter_call(self._moved(path.prices[place]), self._shares_for(path, place))
+            price, shares = self._moved(path.prices[place]), self._shares_for(path, place)
+            if not self._is_in_call(price, shares):  # a new pair could miss the auction
+                await self._enter_call(price, shares)
         elif self._last_close:
             await self._quote(self._moved(self._last_close))
+
+    def _is_in_call(self, price: int, shares: int) -> bool:
+        """Whether `_enter_call` has entered these orders already."""
+        pair = [each for each in self._open.values() if each.request.account != _MAKER]
+        waiting = sum(each.leaves for each in pair if each.request.price == price)
+        return waiting == 2 * max(shares, self.instrument.lot_size)
 
     def _moved(self, price: int) -> int:
         """A price of the path, with the impact of users. The size of the best quote has none."""
