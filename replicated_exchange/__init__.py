@@ -5,7 +5,14 @@ Each name is imported at its first use, so importing the package takes no time.
 
 TYPE_CHECKING = False  # type checkers take it as True, and `typing` need not be imported
 if TYPE_CHECKING:
-    from replicated_exchange.backtest import Strategy, StrategyError, backtest
+    from replicated_exchange.backtest import (
+        Settings,
+        Strategy,
+        StrategyError,
+        backtest,
+        crossover,
+        sweep,
+    )
     from replicated_exchange.bars.reading import read_bars
     from replicated_exchange.bars.series import BarsError
     from replicated_exchange.clients.async_trader import AsyncTrader
@@ -31,6 +38,7 @@ _MODULES = {
     "Order": "clients.orders",
     "OutcomeUnknown": "clients.errors",
     "Rejected": "clients.errors",
+    "Settings": "backtest",
     "Strategy": "backtest",
     "StrategyError": "backtest",
     "Trader": "live.trader",
@@ -38,7 +46,9 @@ _MODULES = {
     "UpdatesLost": "clients.errors",
     "backtest": "backtest",
     "connect": "live.trader",
+    "crossover": "backtest",
     "read_bars": "bars.reading",
+    "sweep": "backtest",
 }
 __all__ = [
     "AsyncTrader",
@@ -50,6 +60,7 @@ __all__ = [
     "Order",
     "OutcomeUnknown",
     "Rejected",
+    "Settings",
     "Strategy",
     "StrategyError",
     "Trader",
@@ -57,7 +68,9 @@ __all__ = [
     "UpdatesLost",
     "backtest",
     "connect",
+    "crossover",
     "read_bars",
+    "sweep",
 ]
 
 

@@ -7,11 +7,13 @@ import sys
 from importlib import import_module
 from types import ModuleType
 
+from replicated_exchange.backtest.indicators import Indicator, crossover
 from replicated_exchange.backtest.orders import Order
 from replicated_exchange.backtest.result import Result
 from replicated_exchange.backtest.round_trips import RoundTrip, TradeStatistics
 from replicated_exchange.backtest.run import Settings, StrategyError, backtest
 from replicated_exchange.backtest.strategy import Strategy
+from replicated_exchange.backtest.sweeps import sweep
 from replicated_exchange.backtest.views import Bar, Fill, Quote, Trade
 from replicated_exchange.bars.caveats import Caveat
 
@@ -19,6 +21,7 @@ __all__ = [
     "Bar",
     "Caveat",
     "Fill",
+    "Indicator",
     "Order",
     "Quote",
     "Result",
@@ -29,6 +32,8 @@ __all__ = [
     "Trade",
     "TradeStatistics",
     "backtest",
+    "crossover",
+    "sweep",
 ]
 
 

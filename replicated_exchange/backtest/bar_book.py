@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from dataclasses import dataclass
 from typing import Final
 
 from replicated_exchange.backtest.desk import ACCOUNT
@@ -37,17 +38,35 @@ _IOC: Final = int(TimeInForce.IOC)
 _VALUE_MAX: Final = 10**14
 
 
+@dataclass(slots=True)
+class BookCounts:
+    """The cases for the caveats of one instrument."""
+
+    cut_orders: int = 0
+    cut_orders_shares: int = 0
+    cut_shares: int = 0
+    """Those of `cut_orders_shares` that were canceled."""
+    idle_bars: int = 0
+    idle_bars_with_orders: int = 0
+    idle_cancels: int = 0
+    assumed_bars: int = 0
+    """The strategy has traded in them on an assumed depth, although other bars have volumes."""
+    thin_bars: int = 0
+    """The strategy has traded more than their volume."""
+
+
 class BarBook:
     """`price` is the present point of the path, and 0 before the first bar. `seen_price` is the
-    close of the bar before. `bar` is None between two bars."""
+    close of the bar before. `bar` is None between two bars. While a bar without trades is open,
+    the book `is_idle`: its price stands still, and others send no orders."""
 
     def __init__(self, market: OfflineMarket, symbol: str, new_number: Callable[[], int]) -> None:
         self.symbol, self.listing = symbol, market.machine.state.listings[symbol]
         self.holding = market.floor.holding(ACCOUNT, symbol)
         self.price = self.seen_price = self.day_volume = self.opened_ns = 0
         self.bar: Bar | None = None
-        self.thin_bars = 0
-        """Those in which the strategy has traded more than their volume."""
+        self.has_volumes = self.is_idle = False
+        self.counts = BookCounts()
         self._points = 0, 0, 0, 0
         self._is_inside = False
         """Between the open and the close."""
@@ -69,15 +88,28 @@ class BarBook:
         self.withdraw()
         if not self.price:
             self.recent.add(bar)
-        self.seen_price, self.price = self.price or bar.open, bar.open
+        self.seen_price = self.price or bar.open
+        self.is_idle = not bar.volume and self._had_no_trades(bar)
+        self.price = self.seen_price if self.is_idle else bar.open
         self.bar, self._traded, self._last = bar, 0, 0
         self.opened_ns = self._market.floor.now_ns
+        if self.is_idle:
+            self.counts.idle_bars += 1
+            self.counts.idle_bars_with_orders += bool(self.holding.buying or self.holding.selling)
+
+    def _had_no_trades(self, bar: Bar) -> bool:
+        """Of a bar without volume. The files of some indices lack the volumes of whole years, so a
+        price that moves after a long time without volumes counts as traded."""
+        stands_still = bar.low == bar.high == self.seen_price
+        return self.has_volumes and (stands_still or self.recent.has_volume)
 
     def step(self, number: int) -> None:
         """Move to point 1, 2 or 3 of the bar. Its straight lines would flatter stops. So the path
         goes first to a stop that protects the position, and trails move only at its ends."""
         bar, held = self.bar, self.holding.position
         assert bar is not None, "only an open bar has a path"
+        if self.is_idle:
+            return
         if number == 1:
             self._points, self._is_inside = turning_points(bar), True
             worst, best = (bar.low, bar.high) if held > 0 else (bar.high, bar.low)
@@ -88,6 +120,10 @@ class BarBook:
             self._is_inside = False
             if self._wakes_stops():
                 self.trade(self.price)
+
+    def skip_path(self) -> None:
+        """The bar closes next, because no order could meet its path."""
+        self._last = 0
 
     def lies_behind(self, price: int) -> bool:
         """Whether the bar has this price on the side from which the path has come. The bar does not
@@ -117,6 +153,8 @@ class BarBook:
     def trade(self, target: int) -> None:
         """Let others trade at the present price, on their way to `target`."""
         listing, price = self.listing, self.price
+        if self.is_idle:
+            return
         if listing.pegs:  # they have a price only while the earlier quotes stand
             self._hit(target)
         elif not (listing.collected or self._wakes_stops() or self._reached()):
@@ -138,9 +176,11 @@ class BarBook:
         bar = self.bar
         assert bar is not None, "only an open bar closes"
         self.withdraw()
-        self.bar = None
+        self.bar, self.is_idle, self.price = None, False, bar.close
+        if self._traded:
+            self.counts.thin_bars += 0 < bar.volume < self._traded
+            self.counts.assumed_bars += self.has_volumes and not self.recent.has_volume
         self.recent.add(bar)
-        self.thin_bars += 0 < bar.volume < self._traded
         self.day_volume += bar.volume
         for side, taken in self._taken.items():
             if taken:
@@ -152,6 +192,16 @@ class BarBook:
         self._taken[SELL if is_buy else BUY] += quantity
         self._traded += quantity
         self._last = price
+
+    def note_cut(self, quantity: int, canceled: int) -> None:
+        """The orders of others were too few for an order of `quantity` shares."""
+        counts = self.counts
+        if self.is_idle:
+            counts.idle_cancels += 1
+        else:
+            counts.cut_orders += 1
+            counts.cut_orders_shares += quantity
+            counts.cut_shares += canceled
 
     def is_crossed(self) -> bool:
         """Whether the price has jumped over a limit of the strategy."""
@@ -252,6 +302,8 @@ class BarBook:
                 self._send(side, shares + ahead, self.price, _IOC)
 
     def _send(self, side: int, shares: int, price: int, time_in_force: int) -> None:
+        if self.is_idle:
+            return
         self.set_last_price()
         number = self._new_number()
         order = EnterNumberedOrder(

@@ -26,6 +26,7 @@ from replicated_exchange.market.messages import (
     Trade,
 )
 from replicated_exchange.matching.types import BUY, OrderType, TimeInForce
+from replicated_exchange.oms.accounts.limits import AccountType
 from replicated_exchange.oms.commands import ClockTick, Command, CommandKind, EndDay
 from replicated_exchange.oms.events import (
     CancelReason,
@@ -44,6 +45,16 @@ ROUNDS: Final = 3
 WAITING_MAX: Final = 10_000
 _BAND_BPS: Final = 1_000
 _LIQUIDATION_ROUNDS: Final = 20
+_ORDERS_OF_A_DAY: Final = 1_000
+"""The exchange remembers the orders of a day until its close."""
+_FOR_EVER_NS: Final = 2**64
+_NO_DEPTH: Final = (CancelReason.NO_LIQUIDITY, CancelReason.NO_MORE_SHARES)
+_TIME_IS_UP: Final = (
+    CancelReason.IMMEDIATE_OR_CANCEL,
+    CancelReason.FILL_OR_KILL,
+    CancelReason.AUCTION_OVER,
+    CancelReason.EXPIRED,
+)
 
 
 def bar_instruments(symbols: Iterable[str]) -> list[Instrument]:
@@ -77,6 +88,10 @@ class BarMarket(BacktestMarket):
         self._ledger = ledger
         ledger.revalue_ns = 0  # a close that was left out has the time of the next open
         self._is_day_over = False
+        self._counts_days = ledger.accounts[ACCOUNT].account_type == AccountType.CASH
+        """Only a cash account waits for its sales to settle."""
+        self._orders_of_day = 0
+        self.floor.patience_ns = _FOR_EVER_NS  # an order that waits for its bar is not lost
 
     def pass_to(self, time_ns: int) -> None:
         """Let the strategy do all that is due. Timers that fall between two calls run now."""
@@ -85,7 +100,6 @@ class BarMarket(BacktestMarket):
         if floor.orders and self.machine.state.expiries.is_due(time_ns):
             self.command(ClockTick(CommandKind.CLOCK_TICK))
         if floor.next_ns <= time_ns:
-            floor.unanswered.clear()  # an order that waits for its bar is not lost
             self.run(time_ns)
 
     def trade_at_open(self, books: Sequence[BarBook], starting: Container[str]) -> None:
@@ -96,7 +110,8 @@ class BarMarket(BacktestMarket):
         if not (self.floor.orders or self._is_called):
             self._waiting.clear()
             return
-        self._start_day()
+        if self._counts_days or self._orders_of_day > _ORDERS_OF_A_DAY:
+            self._start_day()
         self._trails = {each.order for each in self._waiting if _trails(each)}
         if self._is_called:
             self._liquidate()
@@ -125,20 +140,24 @@ class BarMarket(BacktestMarket):
 
     def end_day(self, traded: Container[str]) -> None:
         """Day orders expire, and the account is valued. A day in which nothing could happen to it
-        is left out, until `_start_day` needs its close."""
+        is left out, because a close costs more than an order. A cash account gets it before its
+        next order."""
         for each in list(self._waiting):
             if isinstance(each, Enter) and each.symbol not in traded and _is_for_a_day(each):
                 self.unsent_orders += 1
                 self._change(Cancel(ACCOUNT, each.order))
         self._is_day_over = True
         account = self._ledger.accounts[ACCOUNT]
-        is_short = any(each.holding.position < 0 for each in self.books.values())
-        if self._by_order or account.cash < 0 or is_short:
+        if (
+            self._by_order
+            or account.cash < 0
+            or any(x.holding.position < 0 for x in self.books.values())
+        ):
             self._start_day()
 
     def _start_day(self) -> None:
         if self._is_day_over:
-            self._is_day_over = False
+            self._is_day_over, self._orders_of_day = False, 0
             for book in self.books.values():
                 self._set_mark(book, book.seen_price if book.bar else book.price)
             self.command(EndDay(CommandKind.END_DAY))
@@ -157,6 +176,7 @@ class BarMarket(BacktestMarket):
     # ---- requests ----
 
     def _enter(self, request: Enter) -> None:
+        self._orders_of_day += 1
         self._wait(request)
 
     def _change(self, request: Cancel | Reduce | Replace) -> None:
@@ -340,7 +360,17 @@ class BarMarket(BacktestMarket):
             is_active_exit = link and link.role != LinkRole.ENTRY and not link.is_held
             if is_active_exit and event.reason == CancelReason.EXPIRED:
                 self.expired_exits += 1
+            elif self._is_cut(event):
+                self.books[event.symbol].note_cut(
+                    event.cum_qty + event.canceled_qty, event.canceled_qty
+                )
             super()._canceled(event)
+
+    def _is_cut(self, event: OrderCanceled) -> bool:
+        """Whether other backtesters would have filled the whole order, since its price was met."""
+        if event.reason in _TIME_IS_UP:
+            return event.cum_qty > 0 or event.order_type == OrderType.MARKET
+        return event.reason in _NO_DEPTH
 
     def _tick(self) -> None:
         """The clock has no work between the points of the path."""

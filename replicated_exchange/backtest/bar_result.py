@@ -8,31 +8,26 @@ from collections.abc import Sequence
 from dataclasses import replace
 from datetime import date
 from itertools import accumulate, pairwise
-from math import sqrt
-from statistics import fmean, median_low, stdev
+from math import fsum, sqrt
+from statistics import fmean, median_low
 from typing import Final
 
 from replicated_exchange.arguments import UNIT
+from replicated_exchange.backtest import run_caveats
 from replicated_exchange.backtest.bar_book import BarBook
 from replicated_exchange.backtest.bar_market import BarMarket
+from replicated_exchange.backtest.desk import Desk
 from replicated_exchange.backtest.positions import Worth
 from replicated_exchange.backtest.result import Curves, Performance, Recorder, Result
 from replicated_exchange.backtest.round_trips import signed_quantity, statistics_of, with_dates
-from replicated_exchange.backtest.views import Fill, Timeline, clock
+from replicated_exchange.backtest.views import Fill
 from replicated_exchange.bars.caveats import Caveat
 from replicated_exchange.bars.series import DAY_S
-from replicated_exchange.oms.calendar import Calendar
-from replicated_exchange.oms.settlement_dates import as_date
+from replicated_exchange.oms.local_time import local_date
 
-INVENTED: Final = (
-    "The path within each bar is invented: it runs straight from the open through both extremes "
-    "to the close. The spread and the depth are estimated from the volume."
-)
 _YEAR_S: Final = 365.25 * DAY_S
 _SHORTEST_YEARS: Final = 0.25
 """A shorter run has no return for a year."""
-_HIGH_FEES: Final = 0.001
-_ENDED_NS: Final = 2 * DAY_S * 10**9
 _SATURDAY: Final = 5
 
 
@@ -61,26 +56,23 @@ class BarRecorder(Recorder):
         holdings = ((book.holding, book.price) for book in self._market.books.values())
         return sum(each.cash + each.position * price for each, price in holdings)
 
-    def dated(self, result: Result, timeline: Timeline, length_s: int, notes: list[str]) -> Result:
+    def dated(self, result: Result, desk: Desk, length_s: int, of_bars: Sequence[Caveat]) -> Result:
         """`result` with datetimes, and with the figures that only bars have."""
+        timeline = desk.timeline
         moment, cash = timeline.moment_after, self._cash / UNIT
         times = [moment(each) for each in result.curves.times]
         equities = [(self._cash + each) / UNIT for each in self._profits]
         held = [cash * each for each in self._held]
-        date_of, shift_ns = Calendar(timeline.zone).date_of, timeline.shift_ns
-        days = [as_date(date_of(self._times[at] - shift_ns - 1)) for at in self._day_ends[1:]]
+        zone, shift_ns = timeline.zone, timeline.shift_ns
+        days = [local_date(self._times[at] - shift_ns - 1, zone) for at in self._day_ends[1:]]
         measures = self._day_ends, _periods(days, length_s), (result.end - result.start) / _YEAR_S
         for order in result.all_orders:
             order.time = moment(order.time)
         columns = result.curves._asdict()
         columns["times"] = times
         trips = [with_dates(each, moment, times[-1]) for each in result.round_trips]
-        warnings = [each.removeprefix("Warning: ") for each in self._warnings(result, timeline)]
-        caveats = [
-            Caveat("invented_path", "", 0, INVENTED),
-            *(Caveat("data", "", 0, each) for each in notes),
-            *(Caveat("fills", "", 0, each, is_warning=True) for each in warnings),
-        ]
+        of_market = run_caveats.of_market(self._market, desk, timeline, result.fills)
+        caveats = [run_caveats.INVENTED_PATH, *of_bars, *result.caveats, *of_market]
         return replace(
             result,
             start=times[0],
@@ -92,57 +84,9 @@ class BarRecorder(Recorder):
             spread_cost=self._market.spread_cost / UNIT,
             round_trips=trips,
             trade_statistics=statistics_of(trips, result.trade_statistics.exposure),
-            notes=[each.text for each in caveats],
+            notes=list(dict.fromkeys(each.text for each in caveats)),
             caveats=caveats,
         )
-
-    def _warnings(self, result: Result, timeline: Timeline) -> list[str]:
-        warnings = []
-        if times := self._market.liquidations:
-            warnings.append(
-                "Margin calls have made the exchange close positions, for the first time at "
-                f"{clock(timeline.moment(times[0]))}."
-            )
-        if self._market.expired_exits:
-            warnings.append(
-                "A stop_loss or take_profit has expired with its day, while its position stayed "
-                'open. To keep exits overnight, add time_in_force="gtc" to their order.'
-            )
-        if guessed := self._market.guessed_exits:
-            warnings.append(
-                f"Warning: {guessed:,} of the entries filled within a bar that also has the price "
-                "of their exit. The bar does not say which came first, so their profit is a guess. "
-                "Use shorter bars or wider exits."
-            )
-        if guessed := self._market.guessed_cancels:
-            warnings.append(
-                f"Warning: {guessed:,} of the orders were canceled within a bar that has their "
-                "price. The bar does not say whether they had traded by then, so the profit is a "
-                "guess. Use shorter bars."
-            )
-        if unsent := self._market.unsent_orders:
-            warnings.append(
-                f"{unsent:,} of the Day orders have expired on a date on which only other "
-                'instruments have bars. To keep such orders, add time_in_force="gtc".'
-            )
-        for symbol, book in self._market.books.items():
-            if book.thin_bars:
-                warnings.append(
-                    f"In {book.thin_bars:,} of the bars of {symbol}, the strategy has traded more "
-                    "than their whole volume. The real market would have given worse prices."
-                )
-            if book.holding.position and book.opened_ns < self._floor.now_ns - _ENDED_NS:
-                warnings.append(
-                    f"The bars of {symbol} end before the run. Its position could not be closed "
-                    "after that, and counts at the last close."
-                )
-        cheap = [x for x in result.fills if x.price < 3 and abs(x.fee) > 0]
-        if any(abs(x.fee) > _HIGH_FEES * x.quantity * x.price for x in cheap):
-            warnings.append(
-                f"Shares have traded for as little as {min(x.price for x in cheap):.4f}, where a "
-                "fee per share weighs much. For adjusted prices, give the fees as percentages."
-            )
-        return warnings
 
     def _price(self, symbol: str) -> int:
         return self._market.books[symbol].price
@@ -193,10 +137,12 @@ def performance_of(
     drawdown = max(1 - each / high for each, high in zip(equities, highs, strict=True))
     days = [equities[at] for at in day_ends]
     returns = [after / before - 1 for before, after in pairwise(days)] if min(days) > 0 else []
-    deviation = stdev(returns) if len(returns) > 1 else 0
+    mean = fmean(returns) if returns else 0
+    squares = fsum((each - mean) ** 2 for each in returns)
+    deviation = sqrt(squares / (len(returns) - 1)) if len(set(returns)) > 1 else 0
     return Performance(
         total_return=growth - 1,
         annual_return=max(growth, 0) ** (1 / years) - 1 if years >= _SHORTEST_YEARS else None,
         drawdown=drawdown,
-        sharpe=fmean(returns) / deviation * sqrt(periods) if deviation else None,
+        sharpe=mean / deviation * sqrt(periods) if deviation else None,
     )

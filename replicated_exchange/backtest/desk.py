@@ -10,7 +10,11 @@ from types import AsyncGeneratorType, CoroutineType, GeneratorType
 from typing import Any, Final, Protocol
 
 from replicated_exchange.arguments import whole_shares
+from replicated_exchange.backtest.bar_events import BarEvents
+from replicated_exchange.backtest.habits import hint_for
+from replicated_exchange.backtest.history import History
 from replicated_exchange.backtest.orders import Order, OrderValues
+from replicated_exchange.backtest.targets import Targets
 from replicated_exchange.backtest.tickets import amendment, entry
 from replicated_exchange.backtest.views import (
     Bar,
@@ -35,7 +39,6 @@ from replicated_exchange.oms.linked_orders import OrderClass
 from replicated_exchange.oms.terms import NO_TERMS
 
 ACCOUNT: Final = "STRATEGY"
-BARS_KEPT: Final = 10_000
 ORDERS_KEPT: Final = 200_000
 """Of each run, for its result. The oldest ones go."""
 _NOT_RUN: Final = (CoroutineType, GeneratorType, AsyncGeneratorType)
@@ -103,15 +106,21 @@ class Desk(Agent):
         has_bars: bool,
     ) -> None:
         self.equity, self.timeline, self.has_bars = equity, timeline, has_bars
-        self.bars = {symbol: deque[Bar](maxlen=BARS_KEPT) for symbol in floor.tickers}
+        self.histories = {symbol: self._new_history(symbol) for symbol in floor.tickers}
+        self.bar_events = BarEvents(self.histories, self.call, listener)
+        self.targets = Targets(self)
         self._ended = deque[tuple[int, OrderValues]](maxlen=ORDERS_KEPT)
         self._names: set[str] = set()
         self._names_until_ns = 0
         self._listener, self.other_cash, self._reason_of = listener, other_cash, reason_of
         self.open_orders: dict[int, Order] = {}
-        self.order_count = 0
+        self.order_count = self.empty_orders = self.rejected_orders = 0
+        self.first_rejection = ""
         self.is_stopped = False
         super().__init__(floor, ACCOUNT, list(floor.tickers), delay_ns, depth)
+
+    def _new_history(self, symbol: str) -> History:
+        return History(symbol)
 
     def call(self, action: Callable[..., object], *arguments: Any) -> None:
         """Run code of the strategy, unless it is stopped. Raises StrategyError."""
@@ -129,6 +138,8 @@ class Desk(Agent):
             if isinstance(result, _NOT_RUN):
                 check_callback(result.__name__, result)
         except (Exception, SystemExit) as error:
+            if hint := hint_for(error, self._listener):
+                error.add_note(hint)
             text = "".join(format_exception_only(error)).strip()
             moment = self.timeline.moment(self.floor.now_ns) if self.has_bars else None
             raise StrategyError(self.floor.now_ns, text, moment) from error
@@ -149,7 +160,10 @@ class Desk(Agent):
         if self.is_stopped:
             raise ValueError("the market has ended: trade before on_stop, see `seconds_left`")
         rules = self._tick(symbol), self.timeline.time_ns
+        if quantity == 0 and options.get("notional") is None and quantity is not False:
+            return self._empty(entry(ACCOUNT, symbol, is_buy, 1, price, options, *rules))
         request = entry(ACCOUNT, symbol, is_buy, quantity, price, options, *rules)
+        self.targets.forget(symbol)
         self._use_name(name := options.get("client_order_id"))
         ticket = request.ticket
         if ticket and ticket.notional:  # an estimate, until the exchange accepts it
@@ -160,7 +174,7 @@ class Desk(Agent):
         request = self.adopt(request)
         order = self.open_orders[request.order]
         order.client_order_id = name
-        is_market = request.order_type == MARKET
+        order._is_market = is_market = request.order_type == MARKET
         order._trades_at_once = is_market and request.time_in_force != TimeInForce.AT_THE_CLOSE
         if ticket and ticket.exits:
             exits = tuple(map(self.adopt, ticket.exits))
@@ -170,6 +184,14 @@ class Desk(Agent):
                 leg._first = order
         self.floor.unanswered[request.order] = self.floor.now_ns
         self.send(request)
+        return order
+
+    def _empty(self, request: Enter) -> Order:
+        """An order for no shares has ended without being sent, so a rebalance needs no guards."""
+        self.empty_orders += 1
+        nothing = request._replace(quantity=0)
+        order = Order(market_floor.Order(self, nothing, self.holding(request.symbol)), NO_TERMS)
+        order.status = "canceled"
         return order
 
     def adopt(self, request: Enter) -> Enter:
@@ -234,12 +256,13 @@ class Desk(Agent):
                     offered[first] = shares if first.side == "sell" else min(shares, first.filled)
         return sum(offered.values()) > free
 
-    def take_bars(self, bars: Sequence[Bar]) -> None:
-        """These have ended together, so the strategy knows all of them at the first call."""
-        for bar in bars:
-            self.bars[bar.symbol].append(bar)
-        for bar in bars:
-            self.call(self._listener.on_bar, bar)
+    def take_bars(self, bars: Sequence[Bar], ends_date: bool = False) -> None:
+        """The strategy acts first, because a new target takes the place of an unfinished one."""
+        self.bar_events.take(bars)
+        if ends_date:
+            self.bar_events.end_date()
+        if self.targets.are_working:
+            self.call(self.targets.resume, [bar.symbol for bar in bars])
 
     def on_start(self) -> None:
         self.call(self._listener.on_start)
@@ -266,7 +289,11 @@ class Desk(Agent):
                 if shown._first:
                     return
         if kind is ReportKind.REJECTED:
-            self.call(listener.on_reject, shown, self._reason_of(report))
+            reason = self._reason_of(report)
+            if not self.targets.takes_rejection(shown):
+                self.rejected_orders += 1
+                self.first_rejection = self.first_rejection or reason
+                self.call(listener.on_reject, shown, reason)
         elif kind is ReportKind.CHANGE_REJECTED:
             reason = self._reason_of(report)
             self.call(listener.on_reject, shown, f"the order is unchanged: {reason}")

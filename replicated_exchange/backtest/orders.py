@@ -49,7 +49,8 @@ class Order(OrderValues):
 
     def __init__(self, order: floor.Order, terms: Terms) -> None:
         self._order, self._terms = order, terms
-        self._value, self._trades_at_once = 0, False
+        self._value = 0
+        self._is_market = self._trades_at_once = False
         self._first: Order | None = None
         """Of an exit: the order with which it was sent."""
         self.exits: tuple[Order, ...] = ()

@@ -29,6 +29,7 @@ from replicated_exchange.backtest.round_trips import (
     signed_quantity,
     statistics_of,
 )
+from replicated_exchange.backtest.run_caveats import of_strategy
 from replicated_exchange.backtest.views import Fill, day_seconds
 from replicated_exchange.market.floor import Floor
 from replicated_exchange.market.messages import SECOND_NS
@@ -167,6 +168,7 @@ class Recorder:
         worths = {symbol: each.worth.amount for symbol, each in self._accounts.items()}
         trips = round_trips_of(self._executions, worths, times[-1])
         instrument_curves = self._instrument_curves(rows)
+        caveats = list(of_strategy(desk))
         return Result(
             seed=seed,
             start=times[0],
@@ -187,6 +189,8 @@ class Recorder:
             round_trips=trips,
             trade_statistics=statistics_of(trips, exposure_of(self._fills, rows, len(times) - 1)),
             instrument_curves=instrument_curves,
+            notes=list(dict.fromkeys(each.text for each in caveats)),
+            caveats=caveats,
         )
 
     def _price(self, symbol: str) -> int:

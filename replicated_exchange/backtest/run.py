@@ -29,6 +29,7 @@ from replicated_exchange.backtest.strategy import (
 from replicated_exchange.backtest.trade_bars import TradeBars, check_interval
 from replicated_exchange.backtest.views import MIDNIGHT_NS, Timeline, fill_view, moment_of
 from replicated_exchange.bars.reading import BarsSource, read_bars
+from replicated_exchange.bars.series import Series
 from replicated_exchange.market.messages import MILLISECOND_NS, SECOND_NS, Report, ReportKind
 from replicated_exchange.market.offline import START_NS, Funds, usual_instruments
 from replicated_exchange.market.population import REALISTIC_PACE, populate
@@ -122,7 +123,7 @@ def backtest(
     ScenarioError and FlowError for their files.
     """
     settings = settings or Settings()
-    warn_of_unknown_events(strategy, settings.has_bars)
+    warn_of_unknown_events(type(strategy), settings.has_bars)
     return result_of(strategy, settings, on_progress)
 
 
@@ -132,7 +133,7 @@ def result_of(
     """`backtest` without its warnings."""
     _check(strategy, settings)
     if settings.bars is not None:
-        return _on_bars(strategy, settings, settings.bars, on_progress)
+        return _on_bars(strategy, settings, on_progress)
     market, flow, start_ns, end_ns = (_recorded if settings.flow else _simulated)(settings)
     first_ns = market.floor.now_ns
 
@@ -160,21 +161,26 @@ def result_of(
     return recorder.result(settings.seed, desk, cash + recorder.proceeds, facts)
 
 
-def _on_bars(
-    strategy: Strategy,
-    settings: Settings,
-    bars: BarsSource,
-    on_progress: Callable[[float], None] | None,
-) -> Result:
-    if isinstance(settings.start, int | float):
-        raise ValueError("the start of bars is a date, such as 2020-01-31 or 2020-01-31T10:00")
-    series = read_bars(
-        bars,
+def bars_of(settings: Settings) -> dict[str, Series]:
+    """Read the bars that the settings name. Raises BarsError."""
+    assert settings.bars is not None, "only a backtest on bars has any"
+    return read_bars(
+        settings.bars,
         list(settings.symbols),
         time_zone=settings.time_zone,
         dates=settings.dates,
         splits=settings.splits,
     )
+
+
+def _on_bars(
+    strategy: Strategy,
+    settings: Settings,
+    on_progress: Callable[[float], None] | None,
+) -> Result:
+    if isinstance(settings.start, int | float):
+        raise ValueError("the start of bars is a date, such as 2020-01-31 or 2020-01-31T10:00")
+    series = bars_of(settings)
     if len(series) > MOST_SYMBOLS:
         raise ValueError(f"the bars have {len(series):,} symbols: select at most {MOST_SYMBOLS}")
     played, cash = Played(series, settings.start, settings.end), round(float(settings.cash) * UNIT)
@@ -184,14 +190,14 @@ def _on_bars(
     market.observers.append(events.read)
     answers = events.reason_of, lambda: cash + recorder.seen_profit()
     account = market.floor, strategy, cash, 0, strategy.depth
-    desk = BarDesk(market.books, *account, *answers, played.timeline, has_bars=True)
+    desk = BarDesk(played, market.books, *account, *answers, played.timeline, has_bars=True)
     market.adopt = desk.adopt
     attach(strategy, desk, played.end_ns, settings.seed)
     BarRun(played, market, recorder, desk, strategy).run(on_progress)
     desk.stop()
     result = recorder.result(settings.seed, desk, cash + recorder.proceeds, None)
-    notes = list(dict.fromkeys(note for each in played.series.values() for note in each.notes))
-    return recorder.dated(result, played.timeline, played.length_s, notes)
+    caveats = [caveat for each in played.series.values() for caveat in each.caveats]
+    return recorder.dated(result, desk, played.length_s, caveats)
 
 
 class _OwnEvents:

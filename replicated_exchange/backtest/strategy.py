@@ -3,25 +3,36 @@
 from __future__ import annotations
 
 import warnings
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from datetime import datetime
+from inspect import isfunction
 from itertools import islice
 from random import Random
-from typing import Final, Unpack, cast
+from typing import Any, Final, Unpack, cast
 
-from replicated_exchange.arguments import UNIT
-from replicated_exchange.backtest.desk import BARS_KEPT, Desk, check_callback
+from replicated_exchange.arguments import UNIT, whole_shares
+from replicated_exchange.backtest.bar_events import PERIODS, BarEvents
+from replicated_exchange.backtest.desk import Desk, check_callback
+from replicated_exchange.backtest.habits import HANDLERS, OnlyPosition, OpenOrders, also_uncalled
+from replicated_exchange.backtest.history import BARS_KEPT
+from replicated_exchange.backtest.indicators import Indicator
 from replicated_exchange.backtest.orders import Order
+from replicated_exchange.backtest.parameters import (
+    no_such_parameter,
+    set_parameters,
+    taking_parameters,
+)
 from replicated_exchange.backtest.views import Bar, Fill, Quote, Trade, day_seconds, quote_view
 from replicated_exchange.bars.symbols import full_symbol, shortened
 from replicated_exchange.clients.order_fields import OrderOptions, Price
 from replicated_exchange.market.messages import SECOND_NS
 
 SHORTEST_INTERVAL_S: Final = 0.001
-_NO_BARS: Final = (
-    "on_bar is not an event handler in this run, which has no bars: add --interval 1m, or in a "
-    "backtest --bars FILE. Python has the arguments `interval` and `bars`"
+_ADD_BARS: Final = (
+    "add --interval 1m, or in a backtest --bars FILE. Python has the arguments `interval` and "
+    "`bars`"
 )
+_NO_BARS: Final = f"on_bar is not an event handler in this run, which has no bars: {_ADD_BARS}"
 
 
 class _Time:
@@ -38,8 +49,8 @@ class Strategy:
 
     The same class runs in a backtest and on a running exchange. In a backtest, everything that it
     sees is as old as its delay, each request takes the same time to reach the exchange, and its own
-    code takes no time. Class attributes with numbers, texts or truth values are parameters, which
-    `--set` changes.
+    code takes no time. Class attributes are parameters, which `MyStrategy(days=20)` changes.
+    `--set` changes those with numbers, texts or truth values.
     """
 
     depth = 0
@@ -49,6 +60,20 @@ class Strategy:
     _end_ns: float
     random: Random
     """Random numbers that follow from the seed."""
+
+    def __init__(self, *arguments: Any, **parameters: Any) -> None:
+        others, classes = set_parameters(self, parameters), type(self).__mro__
+        has_mixin = any("__init__" in vars(x) for x in classes[classes.index(Strategy) + 1 : -1])
+        if arguments and not has_mixin:
+            raise TypeError(f"give parameters by name, as in {type(self).__name__}(days=20)")
+        if others and not has_mixin:
+            raise TypeError(no_such_parameter(type(self), min(others)))
+        super().__init__(*arguments, **others)
+
+    def __init_subclass__(cls, **options: Any) -> None:
+        super().__init_subclass__(**options)
+        if isfunction(constructor := vars(cls).get("__init__")):
+            cls.__init__ = taking_parameters(constructor)  # type: ignore[method-assign]
 
     # ---- events ----
 
@@ -79,19 +104,73 @@ class Strategy:
     # ---- orders ----
 
     def buy(
-        self, symbol: str, quantity: int | None, price: Price, **options: Unpack[OrderOptions]
+        self,
+        symbol: str,
+        quantity: int | None,
+        price: Price = "market",
+        **options: Unpack[OrderOptions],
     ) -> Order:
         """Send a limit order, or a market order with the price "market". The options are those of
         `Trader.buy`."""
         return self._running.place(self._known(symbol), True, quantity, price, options)
 
     def sell(
-        self, symbol: str, quantity: int | None, price: Price, **options: Unpack[OrderOptions]
+        self,
+        symbol: str,
+        quantity: int | None,
+        price: Price = "market",
+        **options: Unpack[OrderOptions],
     ) -> Order:
         """The same for a sale. A sale is short if it exceeds the held shares that are not yet
         offered."""
         return self._running.place(self._known(symbol), False, quantity, price, options)
 
+    def target_position(
+        self,
+        symbol: str,
+        shares: int,
+        *,
+        stop_loss: Price | None = None,
+        take_profit: Price | None = None,
+    ) -> list[Order]:
+        """Send the market orders that give this position, below 0 for a short one, and return them.
+
+        Shares that the market does not fill are sent again after each bar. Orders that would close
+        the position shrink with it. The exits protect the shares that are added, until canceled.
+        """
+        whole = shares and whole_shares("shares", abs(shares)) * (1 if shares > 0 else -1)
+        wanted = {self._known(symbol): int(whole)}
+        return self._running.targets.set(wanted, _exits(stop_loss, take_profit))
+
+    def target_weight(
+        self,
+        symbol: str,
+        weight: float,
+        *,
+        stop_loss: Price | None = None,
+        take_profit: Price | None = None,
+    ) -> list[Order]:
+        """The same for a fraction of the equity, in whole shares at the last price."""
+        desk, symbol = self._running, self._known(symbol)
+        wanted = {symbol: desk.targets.shares_of(symbol, weight, desk.equity())}
+        return desk.targets.set(wanted, _exits(stop_loss, take_profit))
+
+    def target_weights(self, weights: Mapping[str, float]) -> list[Order]:
+        """Rebalance to these fractions of the equity, and close all other positions. The orders
+        that close come first, so that they pay for the others."""
+        desk, equity = self._running, self._running.equity()
+        wanted = dict.fromkeys(desk.symbols, 0)
+        for name, weight in weights.items():
+            symbol = self._known(name)
+            wanted[symbol] = desk.targets.shares_of(symbol, weight, equity)
+        return desk.targets.set(wanted, {})
+
+    def close_position(self, symbol: str | None = None) -> list[Order]:
+        """Close a position, or all of them, and cancel the exits."""
+        symbols = self._running.symbols if symbol is None else [self._known(symbol)]
+        return self._running.targets.set(dict.fromkeys(symbols, 0), {})
+
+    @also_uncalled(OpenOrders)
     def orders(self, symbol: str | None = None) -> list[Order]:
         """The orders that may still trade, the oldest first."""
         orders = self._running.open_orders.values()
@@ -115,16 +194,30 @@ class Strategy:
         """The latest `count` bars that have ended, or all if they are fewer; the oldest first."""
         if isinstance(count, float) or not 0 <= count <= BARS_KEPT:
             raise ValueError(f"count is {count!r}: give a whole number up to {BARS_KEPT:,}")
-        bars = self._running.bars[self._known(symbol)]
+        bars = self._running.histories[self._known(symbol)].bars
         return list(bars) if count >= len(bars) else list(islice(reversed(bars), count))[::-1]
+
+    def indicator(self, function: Callable[[Any], object], symbol: str | None = None) -> Indicator:
+        """A column that `function` computes from a DataFrame of the instrument's bars. Call this in
+        `on_start`. `on_bar` gets the instrument's bars when all its indicators have a value.
+
+        Raises ValueError if a value depends on a later bar.
+        """
+        if not callable(function):
+            raise TypeError(
+                "an indicator needs a function of the bars, as in "
+                "self.indicator(lambda bars: bars.close.rolling(20).mean())"
+            )
+        return self._with_bars("indicator").add_indicator(self._chosen(symbol), function)
 
     def tick_size(self, symbol: str) -> float:
         """Each price must be a multiple of this."""
         return self._running.floor.tickers[self._known(symbol)].instrument.tick_size / UNIT
 
-    def position(self, symbol: str) -> int:
-        """Shares held; below 0 for shares sold short."""
-        return self._running.holding(self._known(symbol)).position
+    @also_uncalled(OnlyPosition)
+    def position(self, symbol: str | None = None) -> int:
+        """Shares held; below 0 for shares sold short. A run of one instrument needs no symbol."""
+        return self._running.holding(self._chosen(symbol)).position
 
     @property
     def cash(self) -> float:
@@ -152,15 +245,23 @@ class Strategy:
     def after(self, seconds: float, action: Callable[[], object]) -> None:
         """Call `action()` once, after this time."""
         desk = self._running
-        if not callable(action):
-            raise TypeError(f"{action!r} cannot be called: pass the method without parentheses")
-        check_callback(getattr(action, "__name__", "action"), action)
+        _check_action(action)
         if not SHORTEST_INTERVAL_S <= seconds < 1e9:
             raise ValueError(f"seconds is {seconds!r}: give at least {SHORTEST_INTERVAL_S}")
         desk.wake_at(desk.floor.now_ns + round(seconds * SECOND_NS), desk.call, action)
 
-    def every(self, seconds: float, action: Callable[[], object]) -> None:
-        """Call `action()` at this interval, for the first time after one interval."""
+    def every(self, seconds: float | str, action: Callable[[], object]) -> None:
+        """Call `action()` at this interval, for the first time after one interval.
+
+        With "day", "week", "month", "quarter" or "year", call it once in each such period, when all
+        bars of the period's first date have ended.
+        """
+        if isinstance(seconds, str):
+            if seconds not in PERIODS:
+                raise ValueError(f"{seconds!r} is no period: give seconds, or {', '.join(PERIODS)}")
+            _check_action(action)
+            self._with_bars(f"every({seconds!r})").add_routine(seconds, action)
+            return
 
         def again() -> None:
             self.after(seconds, action)
@@ -177,6 +278,22 @@ class Strategy:
         except AttributeError:
             raise RuntimeError("the market does not exist yet: do this in on_start") from None
 
+    def _with_bars(self, what: str) -> BarEvents:
+        if not self._running.has_bars:
+            raise ValueError(f"{what} needs bars, and this run has none: {_ADD_BARS}")
+        return self._running.bar_events
+
+    def _chosen(self, symbol: str | None) -> str:
+        """The given instrument, or else the only one."""
+        if symbol is not None:
+            return self._known(symbol)
+        if len(symbols := self._running.symbols) > 1:
+            raise ValueError(
+                f"this run has {len(symbols)} instruments: name one, as in "
+                "self.position(bar.symbol) or self.indicator(function, symbol)"
+            )
+        return symbols[0]
+
     def _known(self, symbol: str) -> str:
         """The market's name of an instrument. An exchange shortens RELIANCE.NS to RELIANCE."""
         tickers = self._running.floor.tickers
@@ -186,6 +303,18 @@ class Strategy:
         if not known or known not in tickers:
             raise ValueError(f"{symbol!r} is not in this market: use one of self.symbols")
         return known
+
+
+def _exits(stop_loss: Price | None, take_profit: Price | None) -> OrderOptions:
+    if stop_loss is None and take_profit is None:
+        return {}
+    return OrderOptions(stop_loss=stop_loss, take_profit=take_profit, time_in_force="gtc")
+
+
+def _check_action(action: Callable[[], object]) -> None:
+    if not callable(action):
+        raise TypeError(f"{action!r} cannot be called: pass the method without parentheses")
+    check_callback(getattr(action, "__name__", "action"), action)
 
 
 def check_new(strategy: Strategy, has_bars: bool) -> None:
@@ -204,17 +333,16 @@ def unknown_events(strategy: type[Strategy], has_bars: bool) -> list[str]:
     )
     return [_NO_BARS] * lacks_bars + [
         f"{name} is not an event handler, so only a timer such as `every` can call it"
+        + (f": {HANDLERS[name]}" if name in HANDLERS else "")
         for name in sorted(set(dir(strategy)) - set(dir(Strategy)))
-        if (name.startswith("on_") or name == "next")
+        if (name.startswith("on_") or name in HANDLERS)
         and not isinstance(getattr(strategy, name), int | float | str)  # a parameter
     ]
 
 
-def warn_of_unknown_events(strategy: Strategy, has_bars: bool) -> None:
+def warn_of_unknown_events(strategy: type[object], has_bars: bool) -> None:
     """For the functions that users call. The commands print these warnings themselves."""
-    for sentence in (
-        unknown_events(type(strategy), has_bars) if isinstance(strategy, Strategy) else ()
-    ):
+    for sentence in unknown_events(strategy, has_bars) if issubclass(strategy, Strategy) else ():
         warnings.warn(sentence, stacklevel=3)
 
 

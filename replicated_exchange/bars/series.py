@@ -102,4 +102,13 @@ class Series:
         return Bar._make(self._values[first : first + len(Bar._fields)])
 
     def __iter__(self) -> Iterator[Bar]:
-        return map(Bar._make, zip(*[iter(self._values)] * len(Bar._fields), strict=True))
+        return self.part(range(len(self)))
+
+    def part(self, places: range) -> Iterator[Bar]:
+        """The bars from `places.start` to before `places.stop`."""
+        width = len(Bar._fields)
+        values = iter(memoryview(self._values)[places.start * width : places.stop * width])
+        return map(Bar._make, zip(*[values] * width, strict=True))
+
+    def column(self, field: str) -> array[int]:
+        return self._values[Bar._fields.index(field) :: len(Bar._fields)]

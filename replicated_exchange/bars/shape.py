@@ -64,6 +64,10 @@ class RecentVolume:
     def add(self, bar: Bar) -> None:
         self._rates.append(bar.volume * _SESSION_NS / (bar.end_ns - bar.start_ns))
 
+    @property
+    def has_volume(self) -> bool:
+        return any(self._rates)
+
     def usual(self, bar: Bar) -> float:
         """The shares that trade in the time of a bar."""
         return self.depth(bar.close).daily_shares * (bar.end_ns - bar.start_ns) / _SESSION_NS

@@ -28,6 +28,7 @@ class Ended(NamedTuple):
     bars: list[Bar]
     time: datetime
     loop_s: float
+    takes_orders: bool
 
 
 class LiveBars:
@@ -60,7 +61,7 @@ class LiveBars:
                 else:
                     bars = await self._read(self._until, until)
                     self._until = until
-                    yield Ended(bars, now + LAG, loop_s)
+                    yield Ended(bars, now + LAG, loop_s, takes_orders())
                     continue
             await asyncio.tasks.sleep(min(max(pause_s, 0.01), _LOOK_S))
 

@@ -111,7 +111,7 @@ class StrategyRun:
             self._floor, strategy, 0, 0, strategy.depth, *answers, timeline, has_bars=bool(interval)
         )
         for bar in start.bars:
-            self._desk.bars[bar.symbol].append(bar)
+            self._desk.histories[bar.symbol].add(bar)
         self._take_statement(start.statement)
         # The statement has the fills so far, or the next one corrects it.
         self._position = news.position
@@ -257,9 +257,11 @@ class StrategyRun:
         latest: dict[str, Bar] = {}
         for bar in ended.bars:
             if bar.symbol in latest:
-                self._desk.bars[bar.symbol].append(latest[bar.symbol])
+                self._desk.histories[bar.symbol].add(latest[bar.symbol])
             latest[bar.symbol] = bar
         self._desk.take_bars(list(latest.values()))
+        if ended.takes_orders:  # as in a backtest, the orders for a date trade at the next open
+            self._desk.bar_events.pass_to(ended.time.astimezone(timeline.zone).date())
 
     # ---- orders ----
 

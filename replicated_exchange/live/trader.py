@@ -133,7 +133,7 @@ class Trader:
         from replicated_exchange.backtest.strategy import warn_of_unknown_events
         from replicated_exchange.live.strategy_run import StrategyRun
 
-        warn_of_unknown_events(strategy, interval is not None)
+        warn_of_unknown_events(type(strategy), interval is not None)
         return StrategyRun(self._core, self._call, strategy, symbols, minutes, seed, interval).run(
             keep_orders
         )

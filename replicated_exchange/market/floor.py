@@ -234,6 +234,8 @@ class Floor:
         self.order_numbers = count(1)
         self.unanswered: dict[int, int] = {}
         """The time of the request that awaits an answer, by order."""
+        self.patience_ns = PATIENCE_NS
+        """An order whose answer takes longer is canceled, and later counts as lost."""
         self._lost: dict[int, Order] = {}
         self._agenda: list[tuple[int, int, Callable[..., None] | None, Any]] = []
         self._places = count()
@@ -333,15 +335,15 @@ class Floor:
         agent.on_report(order, report)
 
     def _chase_answers(self) -> None:
-        self.schedule(self.now_ns + PATIENCE_NS, self._chase_answers, ())
+        self.schedule(self.now_ns + self.patience_ns, self._chase_answers, ())
         for number, since_ns in self.unanswered.items():
             order = self.orders[number]
             agent = order.agent
             waited_ns = self.now_ns - since_ns - 2 * agent.delay_ns
-            if waited_ns >= PATIENCE_NS:
+            if waited_ns >= self.patience_ns:
                 order.is_canceling = True
                 agent.send(Cancel(agent.account, number))
-            if waited_ns >= 2 * PATIENCE_NS:
+            if waited_ns >= 2 * self.patience_ns:
                 self.report(self.now_ns, Report(ReportKind.LOST, number))
 
     # ---- for the driver: market data ----

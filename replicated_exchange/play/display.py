@@ -22,20 +22,23 @@ _LINE_EVERY_S: Final = 5.0
 
 @contextlib.contextmanager
 def progress(title: str, total: int) -> Iterator[Callable[[int, str], None]]:
-    """Yield a function that takes the work done and a text. A terminal gets a bar that disappears
-    at the end, anything else a line every few seconds."""
+    """Yield a function that takes the work done and a text. A terminal or a notebook gets a bar
+    that disappears at the end, anything else a line every few seconds."""
+    is_notebook = type(streams.stderr()).__module__.startswith("ipykernel")
+    is_terminal = streams.stderr().isatty() or is_notebook
     bar = Progress(
         TextColumn("{task.description}", markup=False),
         BarColumn(),
         TaskProgressColumn(),
         TimeRemainingColumn(),
         TextColumn("{task.fields[text]}", markup=False),
-        console=Console(file=streams.stderr(), force_jupyter=False),
+        console=Console(
+            file=streams.stderr(), force_jupyter=False, force_terminal=is_notebook or None
+        ),
         auto_refresh=False,
         transient=True,
     )
     task = bar.add_task(plain(title), total=total, text="")
-    is_terminal = streams.stderr().isatty()
     every_s = _BAR_EVERY_S if is_terminal else _LINE_EVERY_S
     shown_s = system.monotonic()
 

@@ -584,14 +584,14 @@ def test_a_failure_shows_only_the_lines_of_the_user(tmp_path):
     path = tmp_path / "mine.py"
     path.write_text(
         "from replicated_exchange.backtest import Strategy\n"
-        "class Mine(Strategy):\n    def on_start(self):\n        self.buy('AAPL', 0, 1)\n"
+        "class Mine(Strategy):\n    def on_start(self):\n        self.buy('AAPL', -1, 1)\n"
     )
     done = verb(path)
     lines = done.stderr.decode().splitlines()
     assert done.returncode == 1
     assert [line for line in lines if "File" in line] == [f'  File "{path}", line 4, in on_start']
     assert lines[-2:] == [
-        "ValueError: quantity is 0: give a whole number of shares above 0 and below 2**32",
+        "ValueError: quantity is -1: give a whole number of shares above 0 and below 2**32",
         "exchange: the strategy has failed at 09:30:00.001",
     ]
 

@@ -6,7 +6,6 @@ import pytest
 from support.recorded_flow import MBO_HEADER, mbo_line
 
 from replicated_exchange.backtest import Settings, Strategy, backtest
-from replicated_exchange.backtest.display import one_run
 
 OPEN = 34_200
 BOOK = "0 A B 49.90 300 1", "0 A A 50.10 300 2"
@@ -213,7 +212,7 @@ def test_a_file_that_starts_during_the_day_gives_a_warning(run):
 
 
 def test_the_result_names_the_time_zone_of_the_file(run):
-    assert "to 09:30:20 UTC, the time zone of" in one_run(run(At(), *BOOK))[0].title
+    assert "to 09:30:20 UTC, the time zone of" in str(run(At(), *BOOK))
 
 
 def test_a_waiting_stop_follows_a_recorded_gap_without_an_auction(run):

@@ -1,0 +1,173 @@
+"""Turns a wanted position into market orders, and follows them until the position is reached."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Final
+
+from replicated_exchange.arguments import UNIT
+from replicated_exchange.backtest.orders import Order
+from replicated_exchange.clients.order_fields import OrderOptions
+
+if TYPE_CHECKING:
+    from replicated_exchange.backtest.desk import Desk
+
+LARGEST_WEIGHT: Final = 4
+_WITHOUT_CREDIT: Final = 1.25
+"""A purchase for more than this multiple of the equity was meant to use credit."""
+_DEEPEST_PRICE: Final = 1.015
+"""The last level of the book of a backtest on bars, with the fees, as a multiple of the offer."""
+
+
+@dataclass(slots=True)
+class _Target:
+    """`orders` were sent to get from the position `before` to `shares`."""
+
+    shares: int
+    exits: OrderOptions
+    before: int
+    orders: list[Order]
+    is_fitted: bool = False
+
+
+class Targets:
+    """`fitted` counts the purchases that were lowered to the cash, and `unpriced` the weights that
+    were left out because their instrument had no price yet."""
+
+    def __init__(self, desk: Desk) -> None:
+        self._desk = desk
+        self._working: dict[str, _Target] = {}
+        self._too_costly: list[Order] = []
+        self.fitted = self.unpriced = 0
+
+    @property
+    def are_working(self) -> bool:
+        return bool(self._working)
+
+    def shares_of(self, symbol: str, weight: float, equity: int) -> int:
+        """Whole lots at the last price. Raises ValueError."""
+        if not abs(weight) <= LARGEST_WEIGHT:
+            raise ValueError(
+                f"the weight of {symbol} is {weight!r}: give a fraction of the equity from "
+                f"-{LARGEST_WEIGHT} to {LARGEST_WEIGHT}, such as 0.25 for a quarter"
+            )
+        quote = self._desk.quote(symbol)
+        if not (price := quote.last or quote.middle):
+            self.unpriced += bool(weight)
+            return 0
+        lot = self._desk.floor.tickers[symbol].instrument.lot_size
+        return int(float(weight) * max(equity, 0) / price / lot) * lot
+
+    def set(self, wanted: Mapping[str, int], exits: OrderOptions) -> list[Order]:
+        """Return the orders. Those that close come first, and so pay for the others."""
+        targets = {}
+        for symbol, shares in wanted.items():
+            self._shrink_exits(symbol, shares)
+            target = targets[symbol] = _Target(shares, exits, self._expected(symbol), [])
+            if closed := target.before - _kept(target.before, shares):
+                target.orders.append(self._close(symbol, closed))
+        sent = [order for each in targets.values() for order in each.orders]
+        for symbol, target in targets.items():
+            if opened := target.shares - _kept(target.before, target.shares):
+                order = self._desk.place(symbol, opened > 0, abs(opened), "market", exits)
+                target.orders.append(order)
+                sent.append(order)
+        self._working.update((symbol, each) for symbol, each in targets.items() if each.orders)
+        return sent
+
+    def forget(self, symbol: str) -> None:
+        """The strategy has sent an order of its own, which takes the place of the target."""
+        self._working.pop(symbol, None)
+
+    def resume(self, symbols: Iterable[str]) -> None:
+        """Send again what the market has not filled, unless another trade has come between."""
+        for symbol in symbols:
+            target = self._working.get(symbol)
+            if target is None or any(each.is_open for each in target.orders):
+                continue
+            del self._working[symbol]
+            reached = target.before + sum(_signed(each, each.filled) for each in target.orders)
+            is_cut = any(x.status == "canceled" and not _is_leaving(x) for x in target.orders)
+            if is_cut and reached == self._desk.holding(symbol).position:
+                self.set({symbol: target.shares}, target.exits)
+
+    def takes_rejection(self, order: Order) -> bool:
+        """Whether this is a purchase that the cash no longer covers, because the price has risen
+        since it was sized. It is sent once more, after the reports that are on their way."""
+        desk, target = self._desk, self._working.get(order.symbol)
+        if target is None or target.is_fitted or order is not target.orders[-1]:
+            return False
+        cost = order.quantity * desk.quote(order.symbol).ask
+        is_for_cash = desk.cash < cost * _DEEPEST_PRICE and cost < desk.equity() * _WITHOUT_CREDIT
+        if order.side != "buy" or target.shares <= 0 or not is_for_cash:
+            return False
+        target.is_fitted = True
+        self._too_costly.append(order)
+        desk.wake_at(desk.floor.now_ns, desk.call, self._fit_to_cash)
+        return True
+
+    def _fit_to_cash(self) -> None:
+        desk, cash = self._desk, self._desk.cash
+        orders, self._too_costly = self._too_costly, []
+        for order in orders:
+            symbol, ask = order.symbol, desk.quote(order.symbol).ask
+            target = self._working.get(symbol)
+            if target is None or order is not target.orders[-1] or not ask:
+                continue
+            self.fitted += 1
+            amount = min(order.quantity * ask, cash)
+            if not (shares := max(int(amount / ask / _DEEPEST_PRICE), 0)):
+                continue
+            cash -= amount
+            if target.exits:  # they need a number of shares
+                target.orders.append(desk.place(symbol, True, shares, "market", target.exits))
+            else:
+                options = OrderOptions(notional=amount / UNIT)
+                target.orders.append(desk.place(symbol, True, None, "market", options))
+            self._working[symbol] = target
+
+    def _orders(self, symbol: str) -> list[Order]:
+        orders = self._desk.open_orders.values()
+        return [each for each in orders if each.symbol == symbol and not _is_leaving(each)]
+
+    def _expected(self, symbol: str) -> int:
+        """The position after the market orders that are on their way."""
+        on_the_way = (_signed(x, x.remaining) for x in self._orders(symbol) if x._is_market)
+        return self._desk.holding(symbol).position + sum(on_the_way)
+
+    def _shrink_exits(self, symbol: str, shares: int) -> None:
+        """An order that closes the present position must not later open the opposite one."""
+        held = self._expected(symbol)
+        kept = _kept(held, shares)
+        for order in self._orders(symbol) if kept != held else ():
+            entry = order._first
+            waits_for_entry = entry and entry.side != order.side and not entry.filled
+            if order._is_market or (order.side == "buy") == (held > 0):
+                continue
+            if entry and waits_for_entry and not entry._is_market:
+                continue
+            if left := order.remaining * kept // held:
+                order.replace(order.filled + left)
+            else:
+                order.cancel()
+
+    def _close(self, symbol: str, shares: int) -> Order:
+        options = OrderOptions(short=False) if shares > 0 else OrderOptions()
+        return self._desk.place(symbol, shares < 0, abs(shares), "market", options)
+
+
+def _kept(held: int, wanted: int) -> int:
+    """The shares of a position that stay."""
+    if held > 0:
+        return min(max(wanted, 0), held)
+    return max(min(wanted, 0), held)
+
+
+def _signed(order: Order, shares: int) -> int:
+    return shares if order.side == "buy" else -shares
+
+
+def _is_leaving(order: Order) -> bool:
+    """The cancel of an exit also ends an entry that has not traded."""
+    return any(each._order.is_canceling for each in (order, *order.exits))
