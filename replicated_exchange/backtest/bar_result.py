@@ -6,28 +6,28 @@ from array import array
 from bisect import bisect_right
 from collections.abc import Sequence
 from dataclasses import replace
-from datetime import date
+from datetime import datetime, timedelta
 from itertools import accumulate, pairwise
 from math import fsum, sqrt
 from statistics import fmean, median_low
 from typing import Final
 
 from replicated_exchange.arguments import UNIT
-from replicated_exchange.backtest import run_caveats
 from replicated_exchange.backtest.bar_book import BarBook
 from replicated_exchange.backtest.bar_market import BarMarket
 from replicated_exchange.backtest.desk import Desk
 from replicated_exchange.backtest.positions import Worth
 from replicated_exchange.backtest.result import Curves, Performance, Recorder, Result
 from replicated_exchange.backtest.round_trips import signed_quantity, statistics_of, with_dates
+from replicated_exchange.backtest.run_caveats import INVENTED_PATH, of_market
 from replicated_exchange.backtest.views import Fill
 from replicated_exchange.bars.caveats import Caveat
 from replicated_exchange.bars.series import DAY_S
-from replicated_exchange.oms.local_time import local_date
 
 _YEAR_S: Final = 365.25 * DAY_S
 _SHORTEST_YEARS: Final = 0.25
 """A shorter run has no return for a year."""
+_MOMENT: Final = timedelta(microseconds=1)
 _SATURDAY: Final = 5
 
 
@@ -63,16 +63,15 @@ class BarRecorder(Recorder):
         times = [moment(each) for each in result.curves.times]
         equities = [(self._cash + each) / UNIT for each in self._profits]
         held = [cash * each for each in self._held]
-        zone, shift_ns = timeline.zone, timeline.shift_ns
-        days = [local_date(self._times[at] - shift_ns - 1, zone) for at in self._day_ends[1:]]
+        days = [times[at] - _MOMENT for at in self._day_ends[1:]]  # a bar may end at midnight
         measures = self._day_ends, _periods(days, length_s), (result.end - result.start) / _YEAR_S
         for order in result.all_orders:
             order.time = moment(order.time)
         columns = result.curves._asdict()
         columns["times"] = times
         trips = [with_dates(each, moment, times[-1]) for each in result.round_trips]
-        of_market = run_caveats.of_market(self._market, desk, timeline, result.fills)
-        caveats = [run_caveats.INVENTED_PATH, *of_bars, *result.caveats, *of_market]
+        of_fills = of_market(self._market, desk, timeline, result.fills)
+        caveats = [INVENTED_PATH, *of_bars, *result.caveats, *of_fills]
         return replace(
             result,
             start=times[0],
@@ -119,11 +118,11 @@ class BarRecorder(Recorder):
         self._held.append(held / len(self._accounts))
 
 
-def _periods(days: Sequence[date], length_s: int) -> float:
+def _periods(days: Sequence[datetime], length_s: int) -> float:
     """How many of such trading days a year has."""
     if length_s > DAY_S:
         return _YEAR_S / length_s
-    gaps = [(after - before).days for before, after in pairwise(days)]
+    gaps = [after.toordinal() - before.toordinal() for before, after in pairwise(days)]
     if len(gaps) > 1 and median_low(gaps) > 1:
         return _YEAR_S / DAY_S / fmean(gaps)
     return 365 if sum(each.weekday() == _SATURDAY for each in days) > len(days) / 10 else 252

@@ -50,9 +50,9 @@ def _are_aligned(series: Collection[Series]) -> bool:
     """Whether no bar starts or ends within another one."""
     if len(series) == 1:
         return True
-    spans = {
-        x for one in series for x in zip(*map(one.column, ("start_ns", "end_ns")), strict=True)
-    }
+    spans = set[tuple[int, int]]()
+    for columns in (each.columns() for each in series):
+        spans.update(zip(columns["start_ns"], columns["end_ns"], strict=True))
     return all(end_ns <= start_ns for (_, end_ns), (start_ns, _) in pairwise(sorted(spans)))
 
 
@@ -86,8 +86,13 @@ class BarRun:
             getattr(getattr(strategy, name), "__func__", None) is not getattr(Strategy, name)
             for name in ("on_quote", "on_trade")
         )
+        zones, is_aligned = (
+            {x.zone for x in played.series.values()},
+            _are_aligned(played.series.values()),
+        )
+        self._has_one_bar_a_day = played.length_s >= DAY_S and is_aligned and len(zones) == 1
         hears_path = self._hears_quotes or self._hears_trades
-        self._may_skip_paths = not hears_path and _are_aligned(played.series.values())
+        self._may_skip_paths = is_aligned and not hears_path
         self._agenda: list[tuple[int, int, int, _Turn]] = []
         """A heap of the steps of the open bars: time, step, rank and bar."""
         self._day_end_ns = 0
@@ -101,7 +106,7 @@ class BarRun:
             places, book = played.places[symbol], market.books[symbol]
             history = desk.histories[symbol]
             history.count = max(places.start - BARS_KEPT, 0)
-            book.has_volumes = any(series.column("volume"))
+            book.has_volumes = any(series.columns()["volume"])
             for bar in series.part(range(history.count, places.start)):
                 history.add(bar_view(symbol, bar, series.zone))
                 book.recent.add(bar)
@@ -159,7 +164,9 @@ class BarRun:
     def _open(self, opening: Sequence[_Turn]) -> None:
         now_ns, starting = self._market.floor.now_ns, []
         if not self._opened_today:
-            self._day_end_ns = self._played.timeline.next_midnight_ns(now_ns)
+            self._day_end_ns = opening[0].end_ns
+            if not self._has_one_bar_a_day:
+                self._day_end_ns = self._played.timeline.next_midnight_ns(now_ns)
             self._regular_hours = self._played.regular_hours(now_ns) or (0, self._day_end_ns)
             self._started_today.clear()
         for turn in opening:

@@ -4,11 +4,9 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any, Final, cast
+from typing import Any, Final, cast
 
-if TYPE_CHECKING:
-    from replicated_exchange.backtest.orders import Order
-    from replicated_exchange.backtest.strategy import Strategy
+from replicated_exchange.backtest.orders import Order
 
 
 def _by_name(advice: dict[str, str]) -> dict[str, str]:
@@ -65,7 +63,7 @@ class _Method:
 
     __slots__ = ("_function", "_strategy")
 
-    def __init__(self, function: Callable[..., Any], strategy: Strategy) -> None:
+    def __init__(self, function: Callable[..., Any], strategy: Any) -> None:
         self._function, self._strategy = function, strategy
 
     def __call__(self, *arguments: Any, **options: Any) -> Any:
@@ -110,8 +108,9 @@ class OnlyPosition(_Method):
         return self.size < 0
 
     def close(self) -> list[Order]:
-        desk = self._strategy._running
-        return desk.targets.set({self._strategy._chosen(None): 0}, {})
+        strategy = self._strategy
+        orders: list[Order] = strategy._running.targets.set({strategy._chosen(None): 0}, {})
+        return orders
 
     def __bool__(self) -> bool:
         return self.size != 0
@@ -141,7 +140,7 @@ def also_uncalled[F: Callable[..., Any]](bound: type[_Method]) -> Callable[[F], 
         def __init__(self, function: F) -> None:
             self._function = function
 
-        def __get__(self, strategy: Strategy | None, owner: type) -> object:
+        def __get__(self, strategy: object, owner: type) -> object:
             return self._function if strategy is None else bound(self._function, strategy)
 
     return cast(Callable[[F], F], Descriptor)

@@ -160,7 +160,7 @@ def _numpy() -> Any:
 
 def _frame_of_series(whole: series.Series, count: int) -> Any:
     pandas = pandas_module()
-    columns = {name: _numpy().array(whole.column(name)[:count]) for name in series.Bar._fields}
+    columns = {name: _numpy().array(each)[:count] for name, each in whole.columns().items()}
     times = pandas.to_datetime(columns["start_ns"], utc=True).tz_convert(whole.zone)
     prices = {name: columns[name] / UNIT for name in _PRICES}
     return pandas.DataFrame({**prices, "volume": columns["volume"] * 1.0}, times.rename("time"))

@@ -3,16 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
+from replicated_exchange.backtest.bar_book import BarBook
+from replicated_exchange.backtest.bar_market import BarMarket
+from replicated_exchange.backtest.desk import Desk
 from replicated_exchange.backtest.views import Fill, Timeline, clock
 from replicated_exchange.bars.caveats import Caveat
 from replicated_exchange.bars.series import DAY_S
-
-if TYPE_CHECKING:
-    from replicated_exchange.backtest.bar_book import BarBook
-    from replicated_exchange.backtest.bar_market import BarMarket
-    from replicated_exchange.backtest.desk import Desk
 
 INVENTED_PATH: Final = Caveat(
     "invented_path",

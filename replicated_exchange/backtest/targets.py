@@ -2,22 +2,36 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Final
+from typing import Final, Protocol
 
 from replicated_exchange.arguments import UNIT
 from replicated_exchange.backtest.orders import Order
-from replicated_exchange.clients.order_fields import OrderOptions
-
-if TYPE_CHECKING:
-    from replicated_exchange.backtest.desk import Desk
+from replicated_exchange.clients.order_fields import OrderOptions, Price
+from replicated_exchange.market.floor import Floor, Holding
+from replicated_exchange.market.messages import Quote
 
 LARGEST_WEIGHT: Final = 4
 _WITHOUT_CREDIT: Final = 1.25
 """A purchase for more than this multiple of the equity was meant to use credit."""
 _DEEPEST_PRICE: Final = 1.015
 """The last level of the book of a backtest on bars, with the fees, as a multiple of the offer."""
+
+
+class _Desk(Protocol):
+    floor: Floor
+    open_orders: dict[int, Order]
+    equity: Callable[[], int]
+
+    @property
+    def cash(self) -> int: ...
+    def quote(self, symbol: str) -> Quote: ...
+    def holding(self, symbol: str) -> Holding: ...
+    def call(self, action: Callable[..., object]) -> None: ...
+    def place(
+        self, symbol: str, is_buy: bool, quantity: int | None, price: Price, options: OrderOptions
+    ) -> Order: ...
 
 
 @dataclass(slots=True)
@@ -35,7 +49,7 @@ class Targets:
     """`fitted` counts the purchases that were lowered to the cash, and `unpriced` the weights that
     were left out because their instrument had no price yet."""
 
-    def __init__(self, desk: Desk) -> None:
+    def __init__(self, desk: _Desk) -> None:
         self._desk = desk
         self._working: dict[str, _Target] = {}
         self._too_costly: list[Order] = []
@@ -104,7 +118,7 @@ class Targets:
             return False
         target.is_fitted = True
         self._too_costly.append(order)
-        desk.wake_at(desk.floor.now_ns, desk.call, self._fit_to_cash)
+        desk.floor.schedule(desk.floor.now_ns, desk.call, (self._fit_to_cash,))
         return True
 
     def _fit_to_cash(self) -> None:

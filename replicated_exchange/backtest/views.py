@@ -14,14 +14,12 @@ from replicated_exchange.market import messages
 from replicated_exchange.market.messages import SECOND_NS
 from replicated_exchange.market.offline import START_NS
 from replicated_exchange.matching.types import BUY
+from replicated_exchange.oms.calendar import Calendar
 from replicated_exchange.oms.events import Liquidity, TradingState
-from replicated_exchange.oms.local_time import local_date
 
 MIDNIGHT_NS: Final = START_NS - (9 * 3600 + 1800) * SECOND_NS
 _STATES: Final = {int(each): each.name.lower() for each in TradingState}
 _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
-_DAY: Final = timedelta(days=1)
-_MIDNIGHT: Final = datetime.min.time()
 
 Moment: TypeAlias = Any
 """A float of seconds since midnight. In the result of a backtest on bars, it is a datetime."""
@@ -108,10 +106,8 @@ class Timeline:
         return min(max(time_ns + self.shift_ns, 1), 2**63 - 1)
 
     def next_midnight_ns(self, time_ns: int) -> int:
-        """If the clocks skip midnight, it is the moment at which they do."""
-        tomorrow = local_date(time_ns - self.shift_ns, self.zone) + _DAY
-        midnight = datetime.combine(tomorrow, _MIDNIGHT, self.zone)
-        return int(midnight.timestamp()) * SECOND_NS + self.shift_ns
+        calendar = Calendar(self.zone)
+        return calendar.bounds(calendar.date_of(time_ns - self.shift_ns))[1] + self.shift_ns
 
 
 def ns_of(moment: datetime) -> int:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from datetime import tzinfo
 from itertools import combinations, pairwise, repeat
@@ -24,6 +25,7 @@ from replicated_exchange.bars.symbols import (
     shortened,
     symbol_of_file,
     symbol_of_ticker,
+    without_market,
 )
 from replicated_exchange.bars.tables import FileTable, FrameTable, Table
 from replicated_exchange.bars.times import times_of
@@ -47,10 +49,11 @@ _NEAR: Final = 0.75
 
 
 class _BySymbol(dict[str, Series]):
-    """A series is also found under the shortened form of its symbol."""
+    """A series is also found under the other form of its symbol."""
 
     def __missing__(self, name: str) -> Series:
-        if (symbol := full_symbol(name, self)) is None:
+        symbol = isinstance(name, str) and (full_symbol(name, self) or without_market(name))
+        if not symbol or symbol not in self:
             raise KeyError(name)
         return self[symbol]
 
@@ -74,20 +77,22 @@ def read_bars(
     if dates not in (None, DAY_FIRST, MONTH_FIRST):
         raise BarsError(f"dates is {dates!r}: give {DAY_FIRST!r} or {MONTH_FIRST!r}")
     zone, given = _zone(time_zone), [*map(parse_split, _listed(splits))]
-    found = _instruments(list(_parts(source, "")), [*map(checked_symbol, _listed(symbols))], dates)
+    selected = [*map(checked_symbol, _listed(symbols))]
+    found, inferred = _instruments(list(_parts(source, "")), selected, dates)
     for split in given:
         if split.ratio != 1 and not split.symbol and len(found) > 1:
             raise BarsError(f"name the instrument of the split, as in {min(found)}:{split.text}")
     if zone and all(isinstance(x, Series) and str(x.zone) != str(zone) for x in found.values()):
         raise BarsError("the bars are already read in another zone: give time_zone with the file")
     result, used = _BySymbol(), set[Split]()
-    for symbol in list(found):
-        bars = found.pop(symbol)
+    shortenings = Counter(map(shortened, found))
+    for ticker in list(found):
+        bars = found.pop(ticker)
         if isinstance(bars, Records):
-            bars = _series(symbol, bars, zone, given, used)
-        elif bars.symbol != symbol:
-            bars = bars.copy(symbol)
-        result[symbol] = bars
+            bars = _series(ticker, bars, zone, given, used)
+        is_renamed = ticker in inferred and shortenings[shortened(ticker)] == 1
+        symbol = without_market(ticker) if is_renamed else ticker
+        result[symbol] = bars if bars.symbol == symbol else bars.copy(symbol)
     for split in given:
         if split not in used:
             raise BarsError(
@@ -191,18 +196,22 @@ def _parts(source: object, symbol: str) -> Iterator[tuple[str, Table | Series]]:
 
 def _instruments(
     parts: list[tuple[str, Table | Series]], symbols: list[str], dates: str | None
-) -> dict[str, Records | Series]:
-    """The selected instruments under their final symbols."""
+) -> tuple[dict[str, Records | Series], set[str]]:
+    """The selected instruments by symbol, and the symbols that the user has not chosen."""
+    inferred: set[str] = set()
     found: dict[str, Records | Series] = {}
     origins: dict[str, str] = {}
     only = symbols[0] if len(symbols) == len(parts) == 1 else ""
     for name, part in parts:
         if isinstance(part, Series):
             symbol = _as_selected(name or part.symbol, symbols)
+            if symbol not in symbols:
+                symbol = full_symbol(symbol, symbols) or symbol
             named: list[_Named] = [(symbol, f"the series {part.symbol}", part)]
         else:
             room = MOST_BARS - sum(map(len, found.values()))
             named = _of_table(part, _as_selected(name, symbols), only, symbols, dates, room)
+            inferred.update(symbol for symbol, *_ in named if not (name or symbols))
         for symbol, origin, bars in named:
             if symbol in found:
                 raise BarsError(
@@ -219,7 +228,7 @@ def _instruments(
         )
     if not found:
         raise BarsError("there are no bars: give a file or a DataFrame with at least one")
-    return {symbol: found[symbol] for symbol in symbols or found}
+    return {symbol: found[symbol] for symbol in symbols or found}, inferred
 
 
 def _as_selected(symbol: str, selected: Sequence[str]) -> str:

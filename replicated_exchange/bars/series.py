@@ -110,5 +110,7 @@ class Series:
         values = iter(memoryview(self._values)[places.start * width : places.stop * width])
         return map(Bar._make, zip(*[values] * width, strict=True))
 
-    def column(self, field: str) -> array[int]:
-        return self._values[Bar._fields.index(field) :: len(Bar._fields)]
+    def columns(self) -> dict[str, array[int]]:
+        """The values of all bars, by the name of their field."""
+        width = len(Bar._fields)
+        return {name: self._values[at::width] for at, name in enumerate(Bar._fields)}

@@ -35,6 +35,13 @@ def shortened(symbol: str) -> str:
     return symbol.partition(".")[0].replace("-", "")[:LONGEST_SYMBOL] or DEFAULT_SYMBOL
 
 
+def without_market(symbol: str) -> str:
+    """The default name of a long ticker. A strategy that compares `bar.symbol` with RELIANCE then
+    runs unchanged on an exchange."""
+    base = symbol.partition(".")[0]
+    return base if base == shortened(symbol) else symbol
+
+
 def names_of(symbol: str) -> tuple[str, str]:
     return symbol, shortened(symbol)
 

@@ -21,7 +21,7 @@ from replicated_exchange.backtest.result import Recorder
 from replicated_exchange.backtest.run import MOST_SYMBOLS
 from replicated_exchange.backtest.strategy import attach, check_new
 from replicated_exchange.backtest.trade_bars import check_interval
-from replicated_exchange.backtest.views import Timeline, day_seconds
+from replicated_exchange.backtest.views import Timeline, day_seconds, ns_of
 from replicated_exchange.bars.symbols import shortened
 from replicated_exchange.clients import values
 from replicated_exchange.clients.async_trader import AsyncTrader
@@ -48,7 +48,9 @@ from replicated_exchange.market.messages import (
     ReportKind,
     Request,
 )
+from replicated_exchange.oms.calendar import Calendar
 from replicated_exchange.oms.events import Liquidity, TradingState
+from replicated_exchange.oms.settlement_dates import as_date
 from replicated_exchange.oms.state.reference_data import Instrument
 from replicated_exchange.protocols.event_positions import Position, later, reaches
 
@@ -261,7 +263,8 @@ class StrategyRun:
             latest[bar.symbol] = bar
         self._desk.take_bars(list(latest.values()))
         if ended.takes_orders:  # as in a backtest, the orders for a date trade at the next open
-            self._desk.bar_events.pass_to(ended.time.astimezone(timeline.zone).date())
+            today = Calendar(timeline.zone).date_of(ns_of(ended.time))
+            self._desk.bar_events.pass_to(as_date(today))
 
     # ---- orders ----
 

@@ -75,7 +75,9 @@ def test_fix_engine(reader):
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("name", ["use/python-tests.md", "use/bot.md", "use/backtest.md"])
+@pytest.mark.parametrize(
+    "name", ["use/python-tests.md", "use/bot.md", "use/backtest.md", "use/strategies.md"]
+)
 def test_guides_for_python(reader, name):
     reader.follow(GUIDES / name)
 

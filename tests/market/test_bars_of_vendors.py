@@ -285,7 +285,7 @@ def test_the_settings_of_the_reader_need_a_file():
 def test_a_column_of_names_tells_instruments_apart(heading):
     rows = (f"2024-03-0{day},{FLAT},{x}" for x in ("AAL", "000065.SZ") for day in (4, 5))
     found = read_bars(saved(f"{HEADER},{heading}", *rows))
-    assert {x: len(each) for x, each in found.items()} == {"AAL": 2, "000065.SZ": 2}
+    assert {x: len(each) for x, each in found.items()} == {"AAL": 2, "000065": 2}
 
 
 NAMES = [("RELIANCE.NS", "RELIANCE"), ("000065.SZ", "000065"), ("BAJAJ-AUTO", "BAJAJAUT")]
@@ -304,14 +304,17 @@ def test_a_backtest_takes_the_full_symbol_and_the_shortened_one(full, short):
         return [x.symbol for x in backtest(order, Settings(bars=bars, symbols=symbols)).fills]
 
     for bars in (name, {full: name}, read_bars(name), [name, two_days("Y")]):
-        assert traded(full, bars) == traded(short, bars) == traded(short, bars, full) == [full]
+        usual = full if isinstance(bars, dict) and full in bars else full.partition(".")[0]
+        assert traded(full, bars) == traded(short, bars) == [usual]
+        assert traded(full, bars, full) == traded(short, bars, full) == [full]
         assert traded(full, bars, short) == traded(short, bars, short) == [short]
-    assert read_bars(name, splits=f"{short}:2024-03-05=none")[short].symbol == full
+    for symbol in (full, short):
+        assert len(read_bars(name, splits=f"{symbol}:2024-03-05=none")[symbol]) == 2
 
 
 @pytest.mark.parametrize(("full", "short"), NAMES)
 def test_an_exchange_shortens_the_symbol_and_says_so(full, short):
-    found = for_an_exchange(read_bars([two_days(full), two_days("BRK-B")]))
+    found = for_an_exchange(read_bars([{full: two_days(full)}, two_days("BRK-B")]))
     assert {x: (each.symbol, kinds(each)) for x, each in found.items()} == {
         short: (short, ["shortened_symbol!"]),
         "BRK-B": ("BRK-B", []),
@@ -329,7 +332,7 @@ def test_the_command_selects_by_either_symbol():
 @pytest.mark.slow
 def test_a_strategy_keeps_the_full_symbol_on_an_embedded_exchange():
     with pytest.warns(UserWarning, match="RELIANCE.NS trades as RELIANCE"):
-        exchange = Exchange(bars=two_days("RELIANCE.NS"), start="2024-03-05T10:00")
+        exchange = Exchange(bars={"RELIANCE.NS": two_days("X")}, start="2024-03-05T10:00")
     with exchange:
         order = Once(lambda my: my.buy("RELIANCE.NS", 1, "market"), at_start=True)
         result = exchange.trader().run(order, symbols=["RELIANCE.NS"], minutes=0.1, interval="1m")
