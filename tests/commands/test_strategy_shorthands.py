@@ -1,0 +1,200 @@
+"""Targets, indicators, parameters, sweeps and the caveats of fills (docs/use/strategies.md)."""
+
+from datetime import datetime, timedelta
+from zoneinfo import ZoneInfo
+
+import pytest
+
+from replicated_exchange import Settings, Strategy, StrategyError, backtest, crossover, sweep
+from replicated_exchange.backtest.views import ns_of
+from replicated_exchange.bars.series import Bar, Series
+
+ZONE = ZoneInfo("America/New_York")
+MANY = 1_000_000
+
+
+def series(*days, symbol="XYZ"):
+    """Flat daily bars from 1 March 2021 on. A day is a price, or a price and a volume."""
+    bars = []
+    for number, day in enumerate(days):
+        price, volume = day if isinstance(day, tuple) else (day, MANY)
+        start_ns = ns_of(datetime(2021, 3, 1, 9, 30, tzinfo=ZONE) + timedelta(number))
+        bars.append(Bar(start_ns, start_ns + 23_400 * 10**9, *[price * 10_000] * 4, volume))
+    return Series(symbol, ZONE, 86_400, bars)
+
+
+def run(bars, *steps, **settings):
+    """Takes one step after each date."""
+    left = list(steps)
+
+    class Script(Strategy):
+        def on_start(self):
+            self.every("day", lambda: left and (step := left.pop(0)) and step(self))
+
+    return backtest(Script(), Settings(bars=bars, **settings))
+
+
+def traded(result):
+    shares = {}
+    for x in result.fills:
+        shares[x.time.day] = shares.get(x.time.day, 0) + x.quantity * (1 if x.side == "buy" else -1)
+    return shares
+
+
+def caveats(result):
+    return {x.kind: x.cases for x in result.caveats if x.kind != "invented_path"}
+
+
+@pytest.mark.parametrize(("volume", "expected"), [(40, {"cut_orders": 1}), (90_000, {})])
+def test_the_result_counts_a_cut_order(volume, expected):
+    bars = series((8, volume), (8, 90_000), (9, 90_000))
+    result = run(bars, lambda my: my.buy("XYZ", None, "market", notional=my.cash))
+    assert caveats(result) == expected
+    assert (result.shares == 14) == bool(expected)
+
+
+@pytest.mark.parametrize("price", ["market", 99])
+@pytest.mark.parametrize(("volume", "expected"), [(0, {}), (MANY, {2: -500})])
+def test_a_bar_without_volume_fills_nothing(price, volume, expected):
+    result = run(series(100, (100, volume), 80), lambda my: my.sell("XYZ", 500, price))
+    assert traded(result) == expected
+    warnings = [x.kind for x in result.caveats if x.is_warning]
+    assert warnings == ["bars_without_volume"] * (not volume)
+
+
+def test_a_file_without_volumes_fills_orders():
+    assert traded(run(series((100, 0), (100, 0)), lambda my: my.buy("XYZ", 5))) == {2: 5}
+
+
+def test_a_target_is_sent_again_after_a_suspension_and_after_a_cut():
+    def target(my):
+        return my.target_position("XYZ", 400)
+
+    assert traded(run(series(100, (100, 0), 80, 80), target)) == {3: 400}
+    assert traded(run(series(*[(10, 1_000)] * 4), target)) == {2: 251, 3: 149}
+
+
+def test_a_repeated_target_counts_the_orders_on_their_way():
+    def twice(my):
+        return [my.target_weight("XYZ", 0.5) for _ in range(2)]
+
+    def reverse(my):
+        return my.target_position("XYZ", -100)
+
+    assert traded(run(series(30, 30, 30), twice, reverse)) == {2: 1_666, 3: -1_766}
+
+
+@pytest.mark.parametrize("margin", [True, False])
+@pytest.mark.parametrize(("kept", "expected"), [(0, {3: -100}), (40, {3: -60, 4: -40})])
+def test_exits_shrink_with_the_position(kept, expected, margin):
+    def entry(my):
+        return my.target_position("XYZ", 100, stop_loss=90, take_profit=120)
+
+    def lower(my):
+        return my.target_position("XYZ", kept)
+
+    result = run(series(100, 100, 100, 80, 130), entry, lower, margin=margin)
+    assert (traded(result), result.rejections) == ({2: 100, **expected}, {})
+
+
+def test_a_cash_account_buys_what_it_can_after_a_gap_and_rotates():
+    bars = [series(100, 110, 110), series(50, 50, 50, symbol="NEW")]
+    steps = (lambda my, x=x: my.target_weights({x: 1}) for x in ("XYZ", "NEW"))
+    result = run(bars, *steps, margin=False)
+    assert [(x.bought > 900, x.position > 1_990) for x in result.holdings] == [
+        (True, False),
+        (True, True),
+    ]
+    assert (result.holdings[0].position, result.cash >= 0) == (0, True)
+    assert caveats(result).keys() == {"fitted_targets"}
+
+
+def test_an_order_for_no_shares_and_an_empty_run_are_reported():
+    result = run(series(100, 100), lambda my: my.buy("XYZ", 0))
+    assert caveats(result) == {"no_orders": 0, "empty_orders": 1}
+
+
+def test_the_position_without_a_call_is_that_of_the_only_instrument():
+    def habit(my):
+        return my.position or my.buy("XYZ", 5)
+
+    def close(my):
+        return my.position.close()
+
+    assert traded(run(series(*[100] * 4), habit, habit, close)) == {2: 5, 4: -5}
+    with pytest.raises(StrategyError, match="name one"):
+        run([series(100), series(100, symbol="NEW")], habit)
+
+
+@pytest.mark.parametrize(
+    ("habit", "hint"),
+    [(lambda my: my.data, "bar.close"), (lambda my: my.buy(size=1), "target_weight")],
+)
+def test_a_habit_of_another_backtester_gets_a_hint(habit, hint):
+    with pytest.raises(StrategyError, match=hint):
+        run(series(100), habit)
+
+
+class Cross(Strategy):
+    days = 3
+
+    def __init__(self):
+        self.seen = []
+
+    def on_start(self):
+        self.close = self.indicator(lambda bars: bars.close)
+        self.average = self.indicator(lambda bars: bars.close.rolling(self.days).mean())
+
+    def on_bar(self, bar):
+        self.seen.append((self.average[-1], len(self.average[:])))
+        if crossover(self.close, self.average):
+            self.target_position(bar.symbol, 10)
+
+
+PRICES = 100, 94, 88, 97, 100, 103
+
+
+def test_indicators_reveal_one_value_after_each_bar():
+    result = backtest(cross := Cross(), Settings(bars=series(*PRICES)))
+    assert cross.seen == [(94, 3), (93, 4), (95, 5), (100, 6)]
+    assert (traded(result), caveats(result)) == ({5: 10}, {"warm_up": 2})
+
+
+@pytest.mark.parametrize(
+    "function",
+    [
+        lambda bars: bars.close.shift(-1),
+        lambda bars: bars.close.rolling(5, center=True).mean(),
+        lambda bars: bars.close / bars.close.max(),
+        lambda bars: bars.close.shift(-1) > bars.close * 1.1,
+    ],
+)
+def test_an_indicator_that_looks_ahead_is_refused(function):
+    with pytest.raises(StrategyError, match="looks ahead"):
+        run(series(*PRICES * 5, 130, 100, 100), lambda my: my.indicator(function))
+
+
+def test_a_monthly_action_runs_on_the_first_date_of_each_month():
+    class Monthly(Strategy):
+        def on_start(self):
+            self.dates = []
+            self.every("month", lambda: self.dates.append(f"{self.time:%m-%d}"))
+
+    bars = [series(*[100] * 40), series(*[100] * 40, symbol="NEW")]
+    backtest(monthly := Monthly(), Settings(bars=bars))
+    assert monthly.dates == ["03-01", "04-01"]
+
+
+def test_parameters_are_arguments():
+    assert (Cross(days=20).days, Cross().days) == (20, 3)
+    with pytest.raises(TypeError, match="no parameter 'dyas'"):
+        Strategy(dyas=20)
+
+
+@pytest.mark.parametrize("processes", [1, pytest.param(2, marks=pytest.mark.slow)])
+def test_a_sweep_gives_the_results_of_single_runs(processes):
+    settings = Settings(bars=series(*PRICES))
+    with pytest.warns(UserWarning, match="1 of the 2 runs have the warning"):
+        table = sweep(Cross, settings, days=[3, 9], processes=processes)
+    assert list(table.profit) == [backtest(Cross(days=x), settings).profit for x in (3, 9)]
+    assert list(table.warnings) == ["", "indicator_without_value no_orders"]
