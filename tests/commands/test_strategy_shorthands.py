@@ -5,7 +5,15 @@ from zoneinfo import ZoneInfo
 
 import pytest
 
-from replicated_exchange import Settings, Strategy, StrategyError, backtest, crossover, sweep
+from replicated_exchange import (
+    Exchange,
+    Settings,
+    Strategy,
+    StrategyError,
+    backtest,
+    crossover,
+    sweep,
+)
 from replicated_exchange.backtest.views import ns_of
 from replicated_exchange.bars.series import Bar, Series
 
@@ -198,3 +206,20 @@ def test_a_sweep_gives_the_results_of_single_runs(processes):
         table = sweep(Cross, settings, days=[3, 9], processes=processes)
     assert list(table.profit) == [backtest(Cross(days=x), settings).profit for x in (3, 9)]
     assert list(table.warnings) == ["", "indicator_without_value no_orders"]
+
+
+@pytest.mark.slow
+def test_indicators_and_targets_work_on_a_running_exchange():
+    class InAndOut(Strategy):
+        def on_start(self):
+            self.average = self.indicator(lambda bars: bars.close.rolling(2).mean())
+            self.targets = [10, 0]
+
+        def on_bar(self, bar):
+            before = self.bars(bar.symbol, 2)[0]
+            assert self.average[-1] == pytest.approx((before.close + bar.close) / 2)
+            self.target_position(bar.symbol, self.targets.pop(0) if self.targets else 0)
+
+    with Exchange(bars=series(100, 101), start="2021-03-02T10:00") as exchange:
+        result = exchange.trader().run(InAndOut(), symbols=["XYZ"], minutes=3.3, interval="1m")
+    assert [(x.bought, x.sold) for x in result.holdings] == [(10, 10)]
