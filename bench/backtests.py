@@ -31,6 +31,8 @@ WINDOW: Final = 50
 FAST: Final = 10
 SLOW: Final = 20
 REPEATS: Final = 3
+ROUNDS: Final = 5
+"""The programs take turns, and the best time of each counts, because a machine's speed varies."""
 _ROUNDING: Final = 0.001
 """A round trip gets its part of an order's costs in whole units of 0.0001."""
 
@@ -388,7 +390,8 @@ def _compare_trades(peers: str, path: Path) -> bool:
 def _compare_times(peers: str, path: Path) -> None:
     print("A run reads the file and trades. A process also starts Python and imports the program.")
     print("program                 entries   run s  x ours  process s  x ours    MB")
-    timings = {program: _in_new_process(peers, path, program) for program in TIMED}
+    rounds = [{each: _in_new_process(peers, path, each) for each in TIMED} for _ in range(ROUNDS)]
+    timings = {x: [*map(min, *(each[x] for each in rounds))] for x in TIMED}
     _, our_run_s, our_process_s, _ = timings["ours"]
     for program, (entries, run_s, process_s, peak_mb) in timings.items():
         print(
