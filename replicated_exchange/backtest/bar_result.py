@@ -103,15 +103,17 @@ class BarRecorder(Recorder):
         self._sample()
 
     def _sample(self) -> None:
-        profit, held = 0, 0.0
+        profit, held, books = 0, 0.0, self._market.books
         for symbol, account in self._accounts.items():
-            price, position = self._price(symbol), account.position
-            account.worth = Worth(position.shares * price, 0)
-            profit += position.cash + account.worth.amount
+            price, position = books[symbol].price, account.position
+            amount = position.shares * price
+            if amount != account.worth.amount:
+                account.worth = Worth(amount, 0)
+            profit += position.cash + amount
             held += price / account.first_price if account.first_price else 1
             self._prices[symbol].append(price)
-        for series in (self._held, self._fill_counts):
-            del series[len(self._times) :]  # `result` takes the last sample again
+        if len(self._held) > len(self._times):  # `result` takes the last sample again
+            del self._held[-1], self._fill_counts[-1]
         self._fill_counts.append(len(self._fills))
         self._times.append(self._floor.now_ns)
         self._profits.append(profit)

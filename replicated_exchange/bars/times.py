@@ -184,7 +184,8 @@ def _days_of_times(records: Records, stamps: Sequence[int], zone: tzinfo | None)
         repeated = len(days) - len({*days})
         return sum(date_of(day).weekday() > 4 for day in days) + repeated * len(days)
 
-    if 4 * oddities(following) < oddities(written) and 6 in (date_of(d).weekday() for d in written):
+    has_sundays = following != written and any(date_of(day).weekday() == 6 for day in written)
+    if has_sundays and 4 * oddities(following) < oddities(written):
         records.note(
             "next_date",
             f"The {len(written):,} daily bars start late in a day, so each counts for the next "
