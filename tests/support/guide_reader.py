@@ -24,7 +24,8 @@ SHOWN_CHECKOUT = "/home/you/exchange"
 """Pages show this path in place of the reader's folder."""
 _END = re.compile(r"\x1e(\d+) (.*)\n")
 _PROGRESS = re.compile(
-    r"^(?:waiting for (?:node-|gateway-|posttrade|a leader)|partition \d: (?:waiting|relay)).*\n",
+    r"^(?:waiting for (?:node-|gateway-|posttrade|a leader)|partition \d: (?:waiting|relay)"
+    r"|sweep of \w+: \d+ %, ).*\n",
     re.MULTILINE,
 )
 _LATE = re.compile(r'^\{"event": "process_ready".*\n', re.MULTILINE)
