@@ -46,9 +46,9 @@ def of_strategy(desk: Desk) -> Iterator[Caveat]:
             yield from _warning("indicator_without_value", bars, text, symbol)
         else:
             text = (
-                f"The strategy has waited {bars:,} bars for the first values of its indicators. To "
-                "compare it with buy-and-hold over the same time, start later with --from (in "
-                "Python: start)."
+                f"The strategy has waited {bars:,} bar{'s' * (bars > 1)} for the first values of "
+                "its indicators. To compare it with buy-and-hold over the same time, start later "
+                "with --from (in Python: start)."
             )
             yield from _note("warm_up", bars, text, symbol)
     if not desk.order_count:

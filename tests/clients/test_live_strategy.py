@@ -464,3 +464,29 @@ def test_a_daily_bar_has_its_date_and_its_order_trades_at_the_next_open(zone, tm
         daily = Daily(*jump("2024-03-09T00:01"), *jump("2024-03-11T09:00"), *jump("09:31"))
         exchange.trader("ACC1").run(daily, symbols=["AAPL"], minutes=0.6, interval="1d")
     assert daily.told[:-1] == [("11 09:00", [(7, 100), (8, 102)]), ("filled", 1, 104, 1)]
+
+
+@pytest.mark.parametrize("interval", ["1d", "1h"])
+def test_the_action_of_a_date_runs_once_and_trades_at_the_next_open(interval, tmp_path):
+    rows = ["2024-03-07,99,101,98,100", "2024-03-08,100,103,99,102", "2024-03-11,104,105,103,105"]
+    lines = "Date,Open,High,Low,Close,Volume", *(f"{each},5000000" for each in rows)
+    (path := tmp_path / "AAPL.csv").write_text("\n".join(lines))
+
+    class Rebalancer(Script):
+        def on_start(self):
+            super().on_start()
+            self.every("day", self.rebalance)
+
+        def rebalance(self):
+            self.told.append((f"{self.time:%d %H}", self.bars("AAPL")[-1].close))
+            self.target_position("AAPL", 1)
+
+    def jump(time):
+        return [lambda _: exchange.jump_to(time), *[lambda _: None] * 11]
+
+    settings = {"trading_day.enabled": True, "trading_day.time_zone": "America/New_York"}
+    with Exchange(bars=path, start="2024-03-08T12:00", settings=settings) as exchange:
+        times = "2024-03-08T14:00", "2024-03-09T00:01", "2024-03-11T09:00", "09:31"
+        strategy = Rebalancer(*(step for each in times for step in jump(each)))
+        exchange.trader("ACC1").run(strategy, symbols=["AAPL"], minutes=0.9, interval=interval)
+    assert strategy.told[:-1] == [("11 09", 102), ("filled", 1, 104, 1)]

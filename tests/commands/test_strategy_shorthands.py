@@ -74,6 +74,20 @@ def test_a_file_without_volumes_fills_orders():
     assert traded(run(series((100, 0), (100, 0)), lambda my: my.buy("XYZ", 5))) == {2: 5}
 
 
+@pytest.mark.parametrize(("volume", "day"), [(0, 4), (MANY, 3)])
+def test_a_bar_without_volume_triggers_no_stop(volume, day):
+    bars = series(100, 100, (90, volume), 85)
+    result = run(bars, lambda my: my.buy("XYZ", 10, stop_loss=95, time_in_force="gtc"))
+    assert traded(result) == {2: 10, day: -10}
+
+
+@pytest.mark.parametrize(("last", "expected"), [(101, {25: 10}), (100, {})])
+def test_only_a_moving_price_trades_after_a_long_time_without_volumes(last, expected):
+    bars = series(100, *[(100, 0)] * 23, (last, 0))
+    result = run(bars, *[None] * 23, lambda my: my.buy("XYZ", 10))
+    assert (traded(result), "assumed_depth" in caveats(result)) == (expected, bool(expected))
+
+
 def test_a_target_is_sent_again_after_a_suspension_and_after_a_cut():
     def target(my):
         return my.target_position("XYZ", 400)
@@ -206,6 +220,26 @@ def test_a_sweep_gives_the_results_of_single_runs(processes):
         table = sweep(Cross, settings, days=[3, 9], processes=processes)
     assert list(table.profit) == [backtest(Cross(days=x), settings).profit for x in (3, 9)]
     assert list(table.warnings) == ["", "indicator_without_value no_orders"]
+
+
+def test_a_sweep_selects_combinations_of_parameters_and_settings():
+    bars, fees = series(*PRICES), ["0.1%", "1%"]
+    table = sweep(
+        Cross,
+        Settings(bars=bars, add_fee="0"),
+        days=[2, 3, 9],
+        remove_fee=fees,
+        where=lambda days: days < 9,
+        processes=1,
+    )
+    rows = [(days, fee) for days in (2, 3) for fee in fees]
+    assert list(zip(table.days, table.remove_fee, strict=True)) == rows
+    singles = [
+        backtest(Cross(days=days), Settings(bars=bars, add_fee="0", remove_fee=fee))
+        for days, fee in rows
+    ]
+    assert list(table.fees) == [each.fees for each in singles]
+    assert table.fees[1] == pytest.approx(10 * table.fees[0], abs=0.01) != 0
 
 
 @pytest.mark.slow
