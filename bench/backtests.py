@@ -391,7 +391,7 @@ def _compare_times(peers: str, path: Path) -> None:
     print("A run reads the file and trades. A process also starts Python and imports the program.")
     print("program                 entries   run s  x ours  process s  x ours    MB")
     rounds = [{each: _in_new_process(peers, path, each) for each in TIMED} for _ in range(ROUNDS)]
-    timings = {x: [*map(min, *(each[x] for each in rounds))] for x in TIMED}
+    timings = {x: [*map(min, *(each[x] for each in rounds), strict=True)] for x in TIMED}
     _, our_run_s, our_process_s, _ = timings["ours"]
     for program, (entries, run_s, process_s, peak_mb) in timings.items():
         print(

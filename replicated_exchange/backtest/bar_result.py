@@ -70,7 +70,7 @@ class BarRecorder(Recorder):
         columns = result.curves._asdict()
         columns["times"] = times
         trips = [with_dates(each, moment, times[-1]) for each in result.round_trips]
-        of_fills = of_market(self._market, desk, timeline, result.fills)
+        of_fills = of_market(self._market, desk, timeline, result.fills, trips)
         caveats = [INVENTED_PATH, *of_bars, *result.caveats, *of_fills]
         return replace(
             result,

@@ -44,6 +44,12 @@ HANDLERS: Final = _by_name(
     }
 )
 """Methods that other backtesters call, with their remedies."""
+OF_SWEEPS: Final = {
+    "constraint": "a sweep has no constraint: write where=lambda fast, slow: fast < slow",
+    "maximize": 'a sweep returns all runs: leave out maximize, and call .sort_values("sharpe")',
+    "commission": 'a commission is two settings: give add_fee="0.1%" and remove_fee="0.1%"',
+}
+"""Arguments of backtesting.py's search for parameters, with their refusals."""
 _WRONG_ORDER: Final = re.compile(
     r"Strategy\.(buy|sell)\(\)|has no option '(size|sl|tp|limit|stop|exectype|valid)'"
 )
@@ -109,7 +115,7 @@ class OnlyPosition(_Method):
 
     def close(self) -> list[Order]:
         strategy = self._strategy
-        orders: list[Order] = strategy._running.targets.set({strategy._chosen(None): 0}, {})
+        orders: list[Order] = strategy._running.targets.set({strategy._chosen(None): 0})
         return orders
 
     def __bool__(self) -> bool:

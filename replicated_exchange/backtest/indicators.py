@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterator, Sequence
 from importlib import import_module
 from math import isnan, nan
 from operator import index
-from typing import Any, Final, SupportsIndex, overload
+from typing import Any, Final, SupportsFloat, SupportsIndex, overload
 
 from replicated_exchange.arguments import UNIT
 from replicated_exchange.backtest.history import BARS_KEPT, History
@@ -27,6 +27,30 @@ _LOOKS_AHEAD: Final = (
     "Use only earlier rows: no negative shift, centered window, backward fill, or figure of the "
     "whole column such as its mean or maximum"
 )
+_MAKE_AN_INDICATOR: Final = (
+    "It needs the earlier values too, so pass bar.close itself, or an indicator without an index, "
+    "such as self.indicator(lambda bars: bars.close * 1.02)"
+)
+_MOVING_BARS: Final = 10
+
+
+class _Levels:
+    """The numbers that `crossover` has compared with an indicator. One that is new with each bar is
+    the latest value of a line, whose crossings would mostly be missed."""
+
+    def __init__(self) -> None:
+        self._bar = self._moves = 0
+        self._earlier: set[float] = set()
+        self._present: set[float] = set()
+
+    def add(self, level: float, bar: int) -> None:
+        if bar != self._bar:
+            self._moves = self._moves + 1 if self._present - self._earlier else 0
+            self._bar, self._earlier, self._present = bar, self._present, set()
+        if self._moves >= _MOVING_BARS:
+            raise ValueError(f"crossover has got another number in each bar. {_MAKE_AN_INDICATOR}")
+        if not isnan(level):
+            self._present.add(level)
 
 
 class Indicator:
@@ -41,6 +65,7 @@ class Indicator:
         """The number of bars that precede `_values`, because the history no longer has them."""
         self._first: int | None = None
         """The number of bars before the first value that is not NaN."""
+        self._levels = _Levels()
         pandas_module()
         if history.whole is None:
             self._follow()
@@ -81,6 +106,19 @@ class Indicator:
             self._follow()
         at = self._history.count - self._offset - bars
         return self._values[at] if at >= 0 else nan
+
+    def _line_of(self, other: Indicator | float) -> Callable[[int], float]:
+        """What `_before` is for this indicator, for the other argument of `crossover`."""
+        if isinstance(other, Indicator):
+            return other._before
+        if not isinstance(other, SupportsFloat):
+            raise TypeError(f"crossover has got a {type(other).__name__}. {_MAKE_AN_INDICATOR}")
+        bars = self._history.bars
+        for name in _PRICES if bars else ():
+            if other is getattr(bars[-1], name):  # the same object, so no level that is only equal
+                return lambda back: getattr(bars[-back], name) if back <= len(bars) else nan
+        self._levels.add(level := float(other), self._history.count)
+        return lambda _: level
 
     def __iter__(self) -> Iterator[float]:
         return iter(self[:])
@@ -131,12 +169,16 @@ class Indicator:
 
 
 def crossover(one: Indicator | float, other: Indicator | float) -> bool:
-    """Whether `one` has risen above `other` with the latest bar. Either may be a number. Bars in
-    which both are equal do not count as a crossing."""
-    if not (isinstance(one, Indicator) or isinstance(other, Indicator)):
+    """Whether `one` has risen above `other` with the latest bar. Either may be a fixed level, or a
+    price of the latest bar. Bars in which both are equal do not count as a crossing."""
+    ours: Callable[[int], float]
+    theirs: Callable[[int], float]
+    if isinstance(one, Indicator):
+        ours, theirs = one._before, one._line_of(other)
+    elif isinstance(other, Indicator):
+        ours, theirs = other._line_of(one), other._before
+    else:
         raise TypeError("crossover compares indicators: pass them without an index such as [-1]")
-    ours = one._before if isinstance(one, Indicator) else lambda _: float(one)
-    theirs = other._before if isinstance(other, Indicator) else lambda _: float(other)
     if not ours(1) > theirs(1):
         return False
     back = 2

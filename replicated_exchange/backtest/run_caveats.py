@@ -8,6 +8,7 @@ from typing import Final
 from replicated_exchange.backtest.bar_book import BarBook
 from replicated_exchange.backtest.bar_market import BarMarket
 from replicated_exchange.backtest.desk import Desk
+from replicated_exchange.backtest.round_trips import RoundTrip
 from replicated_exchange.backtest.views import Fill, Timeline, clock
 from replicated_exchange.bars.caveats import Caveat
 from replicated_exchange.bars.series import DAY_S
@@ -21,6 +22,8 @@ INVENTED_PATH: Final = Caveat(
 )
 _HIGH_FEES: Final = 0.001
 _CHEAP_PRICE: Final = 3
+_SHORT_MINIMUM_BELOW: Final = 16.67
+"""Where 5.00 a share is more than the maintenance margin of 30 %."""
 _ENDED_NS: Final = 2 * DAY_S * 10**9
 
 
@@ -51,7 +54,7 @@ def of_strategy(desk: Desk) -> Iterator[Caveat]:
                 "with --from (in Python: start)."
             )
             yield from _note("warm_up", bars, text, symbol)
-    if not desk.order_count:
+    if not desk.order_count and not targets.tiny:
         text = (
             "The strategy has sent no order. Check its conditions, and that its methods have the "
             "names of the event handlers, such as on_bar."
@@ -69,6 +72,19 @@ def of_strategy(desk: Desk) -> Iterator[Caveat]:
         f"{targets.unpriced:,} of the target weights were left out, because their instrument had "
         "no price yet. Give weights only to instruments that have bars.",
     )
+    yield from _warning(
+        "tiny_targets",
+        targets.tiny,
+        f"{targets.tiny:,} of the target weights are worth less than one share, so they give no "
+        "position. Quantities are whole shares: give more cash, or a larger weight.",
+    )
+    yield from _warning(
+        "unfunded_targets",
+        targets.unfunded,
+        f"{targets.unfunded:,} of the purchases for a target have lacked over a tenth of their "
+        "cash, and got only what the cash could buy. If the sale of another target was late, the "
+        "rest was sent again with it. Otherwise, lower the other positions, or keep more cash.",
+    )
     yield from _note(
         "fitted_targets",
         targets.fitted,
@@ -78,7 +94,11 @@ def of_strategy(desk: Desk) -> Iterator[Caveat]:
 
 
 def of_market(
-    market: BarMarket, desk: Desk, timeline: Timeline, fills: Sequence[Fill]
+    market: BarMarket,
+    desk: Desk,
+    timeline: Timeline,
+    fills: Sequence[Fill],
+    trips: Sequence[RoundTrip],
 ) -> Iterator[Caveat]:
     """The caveats of the market of a backtest on bars."""
     yield from _warning(
@@ -119,10 +139,19 @@ def of_market(
         "unsent_orders",
         market.unsent_orders,
         f"{market.unsent_orders:,} of the Day orders have expired on a date on which only other "
-        'instruments have bars. To keep such orders, add time_in_force="gtc".',
+        'instruments have bars. To keep such orders, add time_in_force="gtc". A target is sent '
+        "again by itself, after the next bar of its instrument.",
     )
     for book in market.books.values():
         yield from _of_book(book, market.floor.now_ns)
+    shorts = sum(x.side == "short" and x.entry_price < _SHORT_MINIMUM_BELOW for x in trips)
+    yield from _note(
+        "cheap_short_sales",
+        shorts,
+        f"{shorts:,} of the short positions were opened below {_SHORT_MINIMUM_BELOW}. There, US "
+        "rules demand a margin per share, which the backtest leaves out because prices may be "
+        "adjusted. If these prices are real, a broker allows smaller positions.",
+    )
     cheap = [x for x in fills if x.price < _CHEAP_PRICE and x.fee]
     if costly := sum(abs(x.fee) > _HIGH_FEES * x.quantity * x.price for x in cheap):
         text = (

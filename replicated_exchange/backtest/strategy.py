@@ -136,11 +136,11 @@ class Strategy:
         """Send the market orders that give this position, below 0 for a short one, and return them.
 
         Shares that the market does not fill are sent again after each bar. Orders that would close
-        the position shrink with it. The exits protect the shares that are added, until canceled.
+        the position shrink with it. The exits protect the whole position, and replace earlier ones.
         """
         whole = shares and whole_shares("shares", abs(shares)) * (1 if shares > 0 else -1)
-        wanted = {self._known(symbol): int(whole)}
-        return self._running.targets.set(wanted, _exits(stop_loss, take_profit))
+        targets = self._running.targets
+        return targets.set_with_exits(self._known(symbol), int(whole), stop_loss, take_profit)
 
     def target_weight(
         self,
@@ -152,8 +152,8 @@ class Strategy:
     ) -> list[Order]:
         """The same for a fraction of the equity, in whole shares at the last price."""
         desk, symbol = self._running, self._known(symbol)
-        wanted = {symbol: desk.targets.shares_of(symbol, weight, desk.equity())}
-        return desk.targets.set(wanted, _exits(stop_loss, take_profit))
+        shares = desk.targets.shares_of(symbol, weight, desk.equity())
+        return desk.targets.set_with_exits(symbol, shares, stop_loss, take_profit)
 
     def target_weights(self, weights: Mapping[str, float]) -> list[Order]:
         """Rebalance to these fractions of the equity, and close all other positions. The orders
@@ -163,12 +163,12 @@ class Strategy:
         for name, weight in weights.items():
             symbol = self._known(name)
             wanted[symbol] = desk.targets.shares_of(symbol, weight, equity)
-        return desk.targets.set(wanted, {})
+        return desk.targets.set(wanted)
 
     def close_position(self, symbol: str | None = None) -> list[Order]:
         """Close a position, or all of them, and cancel the exits."""
         symbols = self._running.symbols if symbol is None else [self._known(symbol)]
-        return self._running.targets.set(dict.fromkeys(symbols, 0), {})
+        return self._running.targets.set(dict.fromkeys(symbols, 0))
 
     @also_uncalled(OpenOrders)
     def orders(self, symbol: str | None = None) -> list[Order]:
@@ -303,12 +303,6 @@ class Strategy:
         if not known or known not in tickers:
             raise ValueError(f"{symbol!r} is not in this market: use one of self.symbols")
         return known
-
-
-def _exits(stop_loss: Price | None, take_profit: Price | None) -> OrderOptions:
-    if stop_loss is None and take_profit is None:
-        return {}
-    return OrderOptions(stop_loss=stop_loss, take_profit=take_profit, time_in_force="gtc")
 
 
 def _check_action(action: Callable[[], object]) -> None:

@@ -21,6 +21,7 @@ from math import prod
 from typing import Any, Final, NamedTuple
 
 from replicated_exchange.backtest.desk import StrategyError
+from replicated_exchange.backtest.habits import OF_SWEEPS
 from replicated_exchange.backtest.indicators import pandas_module
 from replicated_exchange.backtest.parameters import no_such_parameter, parameter_names
 from replicated_exchange.backtest.run import Settings, bars_of, result_of
@@ -67,7 +68,9 @@ def sweep(
     """
     pandas, settings = pandas_module(), settings or Settings()
     job = _job_of(strategy, settings, values)
-    combinations = _combinations(values, where)
+    combinations = _combinations(values)
+    if where is not None:
+        combinations = _selected(combinations, where, strategy)
     warn_of_unknown_events(strategy, settings.has_bars)
     if processes is not None and processes < 1:
         raise ValueError(f"processes is {processes}: give at least 1, or leave it out")
@@ -97,16 +100,14 @@ def _job_of(strategy: type[Strategy], settings: Settings, values: Mapping[str, o
         raise ValueError('the second argument must be Settings, such as Settings(bars="AAPL.csv")')
     own = {*parameter_names(strategy), *signature(strategy).parameters}
     for name in values.keys() - own - _SETTINGS:
-        raise ValueError(no_such_parameter(strategy, name))
+        raise ValueError(OF_SWEEPS.get(name) or no_such_parameter(strategy, name))
     of_settings = frozenset(values.keys() - own)
     if settings.bars is not None and not of_settings & _OF_THE_FILE:
         settings = replace(settings, bars=bars_of(settings))
     return _Job(strategy, settings, of_settings)
 
 
-def _combinations(
-    values: Mapping[str, object], where: Callable[..., object] | None
-) -> list[dict[str, Any]]:
+def _combinations(values: Mapping[str, object]) -> list[dict[str, Any]]:
     """A single value stands for a list of one."""
     lists = [
         list(islice(each, MOST_RUNS + 1))
@@ -117,12 +118,30 @@ def _combinations(
     if prod(map(len, lists)) > MOST_RUNS:
         raise ValueError(f"the values give more than {MOST_RUNS:,} combinations: give fewer")
     combinations = [dict(zip(values, each, strict=True)) for each in product(*lists)]
-    if where is not None:
-        names = signature(where).parameters.keys() & values.keys() or values.keys()
-        combinations = [each for each in combinations if where(**{x: each[x] for x in names})]
     if not (values and combinations):
         raise ValueError("there is no combination to run: give values, such as days=[10, 20, 50]")
     return combinations
+
+
+def _selected(
+    combinations: list[dict[str, Any]], where: Callable[..., object], strategy: type[Strategy]
+) -> list[dict[str, Any]]:
+    """`where` may also ask for a parameter that is not swept."""
+    usual = {name: getattr(strategy, name) for name in parameter_names(strategy)}
+    known, asked = usual | combinations[0], signature(where).parameters.values()
+    for each in asked:
+        if each.name not in known and each.default is each.empty and each.kind != each.VAR_KEYWORD:
+            raise ValueError(
+                f"the function `where` asks for {each.name!r}, which is no parameter: name its "
+                "arguments as the parameters, as in where=lambda fast, slow: fast < slow"
+            )
+    names = {each.name for each in asked} & known.keys()
+    if any(each.kind == each.VAR_KEYWORD for each in asked):
+        names |= combinations[0].keys()
+    chosen = [x for x in combinations if where(**{name: (usual | x)[name] for name in names})]
+    if not chosen:
+        raise ValueError("`where` is false for every combination: change it, or give other values")
+    return chosen
 
 
 def _outcomes(job: _Job, combinations: list[dict[str, Any]], processes: int) -> Generator[_Outcome]:

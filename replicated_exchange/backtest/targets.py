@@ -8,6 +8,7 @@ from typing import Final, Protocol
 
 from replicated_exchange.arguments import UNIT
 from replicated_exchange.backtest.orders import Order
+from replicated_exchange.backtest.target_exits import TargetExits
 from replicated_exchange.clients.order_fields import OrderOptions, Price
 from replicated_exchange.market.floor import Floor, Holding
 from replicated_exchange.market.messages import Quote
@@ -17,6 +18,8 @@ _WITHOUT_CREDIT: Final = 1.25
 """A purchase for more than this multiple of the equity was meant to use credit."""
 _DEEPEST_PRICE: Final = 1.015
 """The last level of the book of a backtest on bars, with the fees, as a multiple of the offer."""
+_FUNDED: Final = 0.9
+"""A purchase that gets less of its cost has lacked more than the rise of one night."""
 
 
 class _Desk(Protocol):
@@ -36,24 +39,36 @@ class _Desk(Protocol):
 
 @dataclass(slots=True)
 class _Target:
-    """`orders` were sent to get from the position `before` to `shares`."""
+    """`orders` were sent to get from the position `before` to `shares`. A purchase `awaits_sales`
+    if it lacked the cash of other targets' sales."""
 
     shares: int
     exits: OrderOptions
     before: int
     orders: list[Order]
     is_fitted: bool = False
+    awaits_sales: bool = False
+
+    @property
+    def reached(self) -> int:
+        return self.before + sum(_signed(each, each.filled) for each in self.orders)
+
+    @property
+    def has_to_close(self) -> bool:
+        return self.reached != _kept(self.reached, self.shares)
 
 
 class Targets:
-    """`fitted` counts the purchases that were lowered to the cash, and `unpriced` the weights that
-    were left out because their instrument had no price yet."""
+    """`fitted` counts the purchases that were lowered a little to the cash, and `unfunded` those
+    that lacked more. `unpriced` and `tiny` count the weights that gave no shares, because their
+    instrument had no price yet, or because one lot costs more."""
 
     def __init__(self, desk: _Desk) -> None:
         self._desk = desk
         self._working: dict[str, _Target] = {}
         self._too_costly: list[Order] = []
-        self.fitted = self.unpriced = 0
+        self._exits = TargetExits(desk.place, self._orders)
+        self.fitted = self.unfunded = self.unpriced = self.tiny = 0
 
     @property
     def are_working(self) -> bool:
@@ -71,23 +86,50 @@ class Targets:
             self.unpriced += bool(weight)
             return 0
         lot = self._desk.floor.tickers[symbol].instrument.lot_size
-        return int(float(weight) * max(equity, 0) / price / lot) * lot
+        shares = int(float(weight) * max(equity, 0) / price / lot) * lot
+        self.tiny += bool(weight) and not shares
+        return shares
 
-    def set(self, wanted: Mapping[str, int], exits: OrderOptions) -> list[Order]:
+    def set(self, wanted: Mapping[str, int]) -> list[Order]:
+        return self._send({x: self._target(x, shares, {}) for x, shares in wanted.items()})
+
+    def set_with_exits(
+        self, symbol: str, shares: int, stop_loss: Price | None, take_profit: Price | None
+    ) -> list[Order]:
+        """The exits also replace those of the shares that stay. Raises ValueError."""
+        if stop_loss is None and take_profit is None:
+            return self.set({symbol: shares})
+        held, last = self._desk.holding(symbol).position, self._desk.quote(symbol).last
+        kept = _kept(held, _kept(self._expected(symbol), shares))
+        exits = self._exits.wanted(symbol, kept, last, stop_loss, take_profit)
+        tick = self._desk.floor.tickers[symbol].instrument.tick_size
+        is_new = self._exits.withdraw_others(symbol, kept, exits, tick)
+        orders = self._send({symbol: self._target(symbol, shares, exits)})
+        if is_new:
+            working = dict(self._working)  # the desk forgets a target when it places an order
+            self._exits.protect(symbol, kept, exits)
+            self._working = working
+        return orders
+
+    def _target(self, symbol: str, shares: int, exits: OrderOptions) -> _Target:
+        self._shrink_exits(symbol, shares)
+        return _Target(shares, exits, self._expected(symbol), [])
+
+    def _send(self, targets: Mapping[str, _Target]) -> list[Order]:
         """Return the orders. Those that close come first, and so pay for the others."""
-        targets = {}
-        for symbol, shares in wanted.items():
-            self._shrink_exits(symbol, shares)
-            target = targets[symbol] = _Target(shares, exits, self._expected(symbol), [])
-            if closed := target.before - _kept(target.before, shares):
+        for symbol, target in targets.items():
+            if closed := target.before - _kept(target.before, target.shares):
                 target.orders.append(self._close(symbol, closed))
         sent = [order for each in targets.values() for order in each.orders]
         for symbol, target in targets.items():
             if opened := target.shares - _kept(target.before, target.shares):
-                order = self._desk.place(symbol, opened > 0, abs(opened), "market", exits)
+                order = self._desk.place(symbol, opened > 0, abs(opened), "market", target.exits)
                 target.orders.append(order)
                 sent.append(order)
-        self._working.update((symbol, each) for symbol, each in targets.items() if each.orders)
+            if target.orders:
+                self._working[symbol] = target
+            elif symbol in self._working and not self._is_on_its_way(symbol):
+                del self._working[symbol]  # its rest is no longer wanted
         return sent
 
     def forget(self, symbol: str) -> None:
@@ -95,16 +137,33 @@ class Targets:
         self._working.pop(symbol, None)
 
     def resume(self, symbols: Iterable[str]) -> None:
-        """Send again what the market has not filled, unless another trade has come between."""
+        """Send again what the market has not filled, unless another trade has come between. A
+        purchase that awaits sales goes along with them, or when none is left."""
+        working = self._working
+        ended = [x for x in symbols if x in working and not working[x].awaits_sales]
+        again = self._take_unfinished(ended)
+        if any(each.has_to_close for each in again.values()) or not self._has_sales():
+            again |= self._take_unfinished([x for x in working if working[x].awaits_sales])
+        self._send({x: self._target(x, each.shares, each.exits) for x, each in again.items()})
+
+    def _take_unfinished(self, symbols: Iterable[str]) -> dict[str, _Target]:
+        """Forget the targets whose orders have ended, and return those that need further ones."""
+        unfinished = {}
         for symbol in symbols:
-            target = self._working.get(symbol)
-            if target is None or any(each.is_open for each in target.orders):
+            if self._is_on_its_way(symbol):
                 continue
-            del self._working[symbol]
-            reached = target.before + sum(_signed(each, each.filled) for each in target.orders)
+            target = self._working.pop(symbol)
             is_cut = any(x.status == "canceled" and not _is_leaving(x) for x in target.orders)
-            if is_cut and reached == self._desk.holding(symbol).position:
-                self.set({symbol: target.shares}, target.exits)
+            is_untouched = target.reached == self._desk.holding(symbol).position
+            if (is_cut or target.awaits_sales) and is_untouched:
+                unfinished[symbol] = target
+        return unfinished
+
+    def _is_on_its_way(self, symbol: str) -> bool:
+        return any(each.is_open for each in self._working[symbol].orders)
+
+    def _has_sales(self) -> bool:
+        return any(each.has_to_close for each in self._working.values())
 
     def takes_rejection(self, order: Order) -> bool:
         """Whether this is a purchase that the cash no longer covers, because the price has risen
@@ -129,8 +188,12 @@ class Targets:
             target = self._working.get(symbol)
             if target is None or order is not target.orders[-1] or not ask:
                 continue
-            self.fitted += 1
             amount = min(order.quantity * ask, cash)
+            target.awaits_sales = self._has_sales() and not target.has_to_close
+            if amount < _FUNDED * order.quantity * ask:
+                self.unfunded += 1
+            else:
+                self.fitted += 1
             if not (shares := max(int(amount / ask / _DEEPEST_PRICE), 0)):
                 continue
             cash -= amount

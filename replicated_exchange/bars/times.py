@@ -216,7 +216,10 @@ def _intraday(records: Records, stamps: array[int], given: tzinfo | None, length
             "symbol, date, time, prices and volume.",
         )
     fits_zone = True
-    if not given and str(zone) == NEW_YORK:
+    may_be_utc = is_local and not vendor.clock_zone and str(zone) == NEW_YORK
+    if may_be_utc and _warn_of_utc(records, stamps, zone, length_s):
+        fits_zone = False
+    elif not given and str(zone) == NEW_YORK:
         fits_zone = _check_us_hours(records, clocks_s, length_s, is_guess, bool(declared))
     elif is_guess:
         _note_zone(records, f"The market's zone is taken as {zone}.")
@@ -228,6 +231,8 @@ def _intraday(records: Records, stamps: array[int], given: tzinfo | None, length
             cuts,
             is_warning=True,
         )
+    if fits_zone and str(zone) == NEW_YORK:
+        _end_at_the_close(ends_s, starts_s, clocks_s, length_s)
     days = array("q", (each // DAY_S for each in clocks_s))
     return Times(zone, length_s, days, starts_s, ends_s, fits_zone)
 
@@ -282,6 +287,35 @@ def _opening_s(end_s: int, zone: tzinfo) -> int:
     """09:30 of the day, where the hour that ends at 10:00 starts. It is 0 for an earlier end."""
     since_s = _clock_s(end_s, zone) % DAY_S - US_REGULAR.start_s
     return end_s - since_s if since_s > 0 else 0
+
+
+def _end_at_the_close(
+    ends_s: array[int], starts_s: Sequence[int], clocks_s: Sequence[int], length_s: int
+) -> None:
+    """Hourly bars of the regular session start at 09:30, so their last one is shorter."""
+    start_s, end_s = usual_session(clocks_s, length_s)
+    if start_s == US_REGULAR.start_s and end_s - length_s < US_REGULAR.end_s < end_s:
+        for at, clock_s in enumerate(clocks_s):
+            if (left_s := US_REGULAR.end_s - clock_s % DAY_S) > 0:
+                ends_s[at] = min(ends_s[at], starts_s[at] + left_s)
+
+
+def _warn_of_utc(records: Records, stamps: Sequence[int], zone: tzinfo, length_s: int) -> bool:
+    """Return whether times without an offset fit New York's trading day only if they are in UTC."""
+    session = usual_session(stamps, length_s)
+    if looks_american(session, length_s):
+        return False
+    if not looks_american(usual_session([_clock_s(x, zone) for x in stamps], length_s), length_s):
+        return False
+    records.note(
+        "session_mismatch",
+        f"The {len(records):,} bars usually run from {session}, which fits the trading day of "
+        f"{NEW_YORK} only if their times are in UTC. If they are, add +00:00 to each time, or give "
+        '--bars-time-zone UTC (in Python: time_zone="UTC"). If the market is another one, '
+        f"{_NAME_THE_ZONE}.",
+        is_warning=True,
+    )
+    return True
 
 
 def _check_us_hours(

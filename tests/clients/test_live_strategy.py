@@ -490,3 +490,15 @@ def test_the_action_of_a_date_runs_once_and_trades_at_the_next_open(interval, tm
         strategy = Rebalancer(*(step for each in times for step in jump(each)))
         exchange.trader("ACC1").run(strategy, symbols=["AAPL"], minutes=0.9, interval=interval)
     assert strategy.told[:-1] == [("11 09", 102), ("filled", 1, 104, 1)]
+
+
+def test_a_target_moves_the_exits_of_its_position(ann, bob):
+    bob.sell("AAPL", 20, 100)
+    script = Script(
+        lambda s: s.target_position("AAPL", 10, stop_loss=95, take_profit=105),
+        lambda s: s.target_position("AAPL", 10, stop_loss=97),
+        lambda s: s.target_position("AAPL", 20, stop_loss=98),
+    )
+    assert run(ann, script, 5, keep_orders=True).rejections == {}
+    exits = sorted((x.stop_price or x.price, x.quantity) for x in ann.open_orders())
+    assert (exits, ann.position("AAPL")) == ([(98, 10), (98, 10), (105, 10), (105, 10)], 20)

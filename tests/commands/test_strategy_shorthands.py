@@ -1,6 +1,7 @@
 """Targets, indicators, parameters, sweeps and the caveats of fills (docs/use/strategies.md)."""
 
 from datetime import datetime, timedelta
+from random import Random
 from zoneinfo import ZoneInfo
 
 import pytest
@@ -131,6 +132,88 @@ def test_a_cash_account_buys_what_it_can_after_a_gap_and_rotates():
     assert caveats(result).keys() == {"fitted_targets"}
 
 
+@pytest.mark.parametrize("margin", [True, False])
+@pytest.mark.parametrize("is_late", [True, False])
+def test_a_purchase_is_sent_again_with_a_late_sale(is_late, margin):
+    old = series(50, 50, (50, 0 if is_late else MANY), 50, 50)
+    bars = {"NEW": series(100, 100, 102, 100, 100, symbol="NEW"), "XYZ": old}
+    steps = (lambda my, x=x: my.target_weights({x: 1}) for x in ("XYZ", "NEW"))
+    result = run(bars, *steps, margin=margin)
+    new, old = result.holdings
+    assert (old.position, new.position) == (0, pytest.approx(990, abs=15))
+    assert caveats(result).get("unfunded_targets", 0) == is_late
+
+
+def test_a_purchase_that_waits_for_a_sale_ends_with_its_target():
+    bars = {"NEW": series(*[102] * 5, symbol="NEW"), "XYZ": series(50, 50, (50, 0), 50, 50)}
+    steps = (lambda my, x=x: my.target_weights(x) for x in ({"XYZ": 1}, {"NEW": 1}, {}))
+    assert [x.position for x in run(bars, *steps, margin=False).holdings] == [0, 0]
+
+
+@pytest.mark.parametrize(("price", "expected"), [(60_000, {"tiny_targets": 1}), (600, {})])
+def test_a_weight_of_less_than_one_share_is_reported(price, expected):
+    result = run(series(price, price), lambda my: my.target_weight("XYZ", 0.5), cash=10_000)
+    assert caveats(result) == expected
+
+
+@pytest.mark.parametrize("margin", [True, False])
+@pytest.mark.parametrize("first", [{}, {"stop_loss": 90}, {"take_profit": 130}])
+@pytest.mark.parametrize("shares", [50, 100, 150])
+def test_the_stop_of_a_target_protects_the_whole_position(shares, first, margin):
+    steps = (
+        lambda my: my.target_position("XYZ", 100, **first),
+        lambda my: my.target_position("XYZ", shares, stop_loss=105),
+    )
+    result = run(series(100, 110, 110, 104, 80), *steps, margin=margin)
+    assert (traded(result)[4], result.holdings[0].position, caveats(result)) == (-shares, 0, {})
+
+
+@pytest.mark.parametrize("sign", [1, -1])
+def test_an_exit_that_a_target_leaves_out_stays_and_a_repeated_one_sends_nothing(sign):
+    def move(my):
+        my.target_position("XYZ", 10 * sign, stop_loss=100 - 5 * sign)
+
+    def enter(my):
+        my.target_position("XYZ", 10 * sign, stop_loss=100 - 9 * sign, take_profit=100 + 6 * sign)
+
+    result = run(series(100, 100, 100, 100, 100 + 7 * sign), enter, move, move)
+    assert (traded(result), result.orders) == ({2: 10 * sign, 5: -10 * sign}, 5)
+
+
+@pytest.mark.parametrize("seed", range(10))
+def test_the_stops_of_random_targets_close_exactly_the_position(seed):
+    random, margin = Random(seed), seed % 2 == 0
+
+    class Restless(Strategy):
+        wanted = 0
+
+        def on_bar(self, bar):
+            held = self.position("XYZ")
+            assert held in (0, self.wanted)
+            assert sum(x.remaining for x in self.orders() if x.stop_price) == abs(held)
+            self.wanted = random.choice([0, 50, 100, 100, *[-50, -100] * margin])
+            sign = 1 if self.wanted > 0 else -1
+            stop, limit = (bar.close + x * random.uniform(1, 8) for x in (-sign, sign))
+            limit = random.choice([None, limit])
+            self.target_position("XYZ", self.wanted, stop_loss=stop, take_profit=limit)
+
+    bars = series(*(random.randint(96, 104) for _ in range(25)))
+    assert backtest(Restless(), Settings(bars=bars, margin=margin)).rejections == {}
+
+
+@pytest.mark.parametrize("name", ["stop_loss", "take_profit"])
+def test_an_exit_that_is_a_fraction_is_refused(name):
+    with pytest.raises(StrategyError, match="give a price instead of a fraction"):
+        run(series(100, 100), lambda my: my.target_weight("XYZ", 1, **{name: 0.05}))
+    cheap = run(series(1, 1), lambda my: my.target_position("XYZ", 10, stop_loss=0.9))
+    assert traded(cheap) == {2: 10}
+
+
+@pytest.mark.parametrize(("price", "expected"), [(6, {"cheap_short_sales": 1}), (60, {})])
+def test_the_result_says_when_it_leaves_out_the_margin_per_share(price, expected):
+    assert caveats(run(series(price, price), lambda my: my.sell("XYZ", 10))) == expected
+
+
 def test_an_order_for_no_shares_and_an_empty_run_are_reported():
     result = run(series(100, 100), lambda my: my.buy("XYZ", 0))
     assert caveats(result) == {"no_orders": 0, "empty_orders": 1}
@@ -196,6 +279,33 @@ def test_an_indicator_that_looks_ahead_is_refused(function):
         run(series(*PRICES * 5, 130, 100, 100), lambda my: my.indicator(function))
 
 
+def crossings(other):
+    """The days on which `other(bar)` rises above the average of three closes."""
+    days = []
+
+    class Crossings(Strategy):
+        def on_start(self):
+            self.average = self.indicator(lambda bars: bars.close.rolling(3).mean())
+
+        def on_bar(self, bar):
+            days.extend([bar.time.day] * crossover(other(bar), self.average))
+
+    prices = (each + number for number in (0, 10, 20) for each in PRICES)
+    backtest(Crossings(), Settings(bars=series(*prices)))
+    return days
+
+
+def test_the_close_crosses_an_indicator_as_a_line_and_a_number_as_a_level():
+    assert crossings(lambda bar: bar.close) == [4, 10, 16]
+    assert crossings(lambda _: 104.0) == [10]  # the average equals it on the day before
+
+
+@pytest.mark.parametrize("other", [lambda bar: bar.close * 1.02, lambda bar: [1, bar.close]])
+def test_a_crossing_with_another_line_needs_an_indicator(other):
+    with pytest.raises(StrategyError, match="It needs the earlier values too"):
+        crossings(other)
+
+
 def test_a_monthly_action_runs_on_the_first_date_of_each_month():
     class Monthly(Strategy):
         def on_start(self):
@@ -240,6 +350,26 @@ def test_a_sweep_selects_combinations_of_parameters_and_settings():
     ]
     assert list(table.fees) == [each.fees for each in singles]
     assert table.fees[1] == pytest.approx(10 * table.fees[0], abs=0.01) != 0
+
+
+@pytest.mark.parametrize(
+    ("given", "remedy"),
+    [
+        ({"where": lambda p: p.days < 3}, "name its arguments as the parameters"),
+        ({"where": lambda days: days > 9}, "`where` is false for every combination"),
+        ({"constraint": lambda p: True}, "write where="),
+        ({"maximize": "SQN"}, "sort_values"),
+    ],
+)
+def test_a_wrong_sweep_is_refused_with_a_remedy(given, remedy):
+    with pytest.raises(ValueError, match=remedy):
+        sweep(Cross, Settings(bars=series(*PRICES)), days=[2, 3], **given)
+
+
+def test_a_sweep_selects_by_a_parameter_that_is_not_swept():
+    settings = Settings(bars=series(*PRICES))
+    table = sweep(Cross, settings, seed=[2, 3, 4], where=lambda seed, days: seed < days)
+    assert list(table.seed) == [2]
 
 
 @pytest.mark.slow

@@ -4,7 +4,7 @@ import click
 import pytest
 from support.embedded import embedded_exchange
 
-from replicated_exchange import Exchange
+from replicated_exchange import CommandFailed, Exchange
 from replicated_exchange.exchange.commands import options, payments
 from replicated_exchange.exchange.commands.accounts import accounts
 from replicated_exchange.exchange.commands.rates import BasisPoints
@@ -187,6 +187,20 @@ async def test_a_person_is_asked_before_a_file_removes_a_session(tmp_path, monke
             refused = await exchange.command("config", "apply", *words, stdin="n\n")
             assert (refused.returncode, "lacks LATE" in refused.stderr) == (1, True)
         assert (await exchange.verb("config", "apply", "--yes"))["removed_sessions"] == ["LATE"]
+
+
+@pytest.mark.slow
+def test_a_person_is_asked_before_orders_of_the_night_miss_their_auction(monkeypatch):
+    monkeypatch.setattr(payments, "is_terminal", lambda: True)
+    with Exchange(settings={"trading_day.night_orders": True}) as exchange:
+        for words in ("end-day", "open", "end-day"):  # no order waits
+            exchange.run(f"market {words}")
+        order = exchange.trader().buy("AAPL", 5, 300)
+        with pytest.raises(CommandFailed, match="exchange market pre-open"):
+            exchange.run("market open", stdin="n\n")
+        for verb in ("pre-open", "open"):
+            exchange.run("market", verb)
+        assert exchange.trader().order(order).is_open
 
 
 @pytest.mark.embedded

@@ -251,6 +251,24 @@ def test_american_bars_keep_the_regular_hours(first, last, zone):
     assert (kinds(only(name)), auctions(name)) == (["assumed_zone"], ["09:30", "16:00"])
 
 
+@pytest.mark.parametrize(
+    ("first", "last", "minutes"), [("09:30", "15:30", 60), ("09:30", "13:30", 240)]
+)
+def test_the_last_long_bar_of_an_american_day_ends_with_the_session(first, last, minutes):
+    name = rising(in_utc(times(first, last, minutes, "America/New_York")))
+    assert auctions(name) == ["09:30", "16:00"]
+
+
+@pytest.mark.parametrize("given", [None, "America/New_York"])
+def test_american_bars_in_utc_without_an_offset_get_their_own_remedy(given):
+    name = rising(times("14:30", "20:55", 5))
+    assert kinds(series := only(name, time_zone=given)) == ["session_mismatch!"]
+    assert "--bars-time-zone UTC" in series.notes[0]
+    assert kinds(only(name, time_zone="UTC")) == []
+    assert auctions(name, time_zone="UTC") == ["14:30", "21:00"]
+    assert kinds(only(rising(times("00:00", "23:55", 5)), time_zone="America/New_York")) == []
+
+
 def test_a_given_zone_whose_midnight_divides_the_sessions_is_a_warning():
     name = rising(in_utc(times("10:00", "15:30", 30, "Australia/Sydney")))
     assert kinds(only(name, time_zone="UTC")) == ["session_mismatch!"]

@@ -150,9 +150,10 @@ def _add_change(name: str, state: TradingState | None, help_text: str) -> None:
 
 def _skipped_calls(config: Config, symbols: Sequence[str]) -> Iterator[str]:
     """Warnings about the instruments of one partition that `open` would let trade before members
-    can cancel. A partition that is away gives none, so that the others can still be opened."""
+    can cancel or quote. A partition that is away gives none, so that the others can still open."""
     try:
         facts = ask_one(config, catalog.MARKET)
+        has_night_orders = config.trading_day.night_orders and _has_open_orders(config)
     except admin.Unreachable, admin.NoQuorum:
         return
     rows = facts["instruments"]
@@ -167,6 +168,13 @@ def _skipped_calls(config: Config, symbols: Sequence[str]) -> Iterator[str]:
             f"the halt of {listed(halted)} would end without an auction call, and orders that "
             "cross would trade at once. `exchange market auction` starts a call"
         )
+    closed = [one["symbol"] for one in rows if one["trading_state"] == "CLOSED"]
+    if closed and has_night_orders:
+        yield (
+            f"{listed(closed)} would open before market makers can quote. Market orders that have "
+            "waited would be canceled, and limit orders could trade at their limits, far from the "
+            "market. `exchange market pre-open` collects orders for an opening auction first"
+        )
     crossed = [one["symbol"] for one in rows if one["auction"] and one["auction"]["paired_qty"]]
     if crossed and facts["postponed"] and facts["phase"] != "TRADING":
         yield (
@@ -175,11 +183,15 @@ def _skipped_calls(config: Config, symbols: Sequence[str]) -> Iterator[str]:
         )
 
 
+def _has_open_orders(config: Config) -> bool:
+    return bool(ask_one(config, catalog.OPEN_ORDERS, "", "", "", "", 0, "", 0, 1)["orders"])
+
+
 _add_change(
     "open",
     TradingState.TRADING,
     "Open continuous trading, regardless of the schedule. At a terminal it asks before it ends a "
-    "halt or a postponed auction.",
+    "halt or a postponed auction, or leaves out the auction for orders of the night.",
 )
 _add_change(
     "halt",
