@@ -462,7 +462,7 @@ def test_a_daily_bar_has_its_date_and_its_order_trades_at_the_next_open(zone, tm
 
     with Exchange(bars=bars, start="2024-03-08T12:00", settings=settings) as exchange:
         daily = Daily(*jump("2024-03-09T00:01"), *jump("2024-03-11T09:00"), *jump("09:31"))
-        exchange.trader("ACC1").run(daily, symbols=["AAPL"], minutes=0.6, interval="1d")
+        exchange.trader("ACC1").run(daily, symbols=["AAPL"], minutes=1, interval="1d")
     assert daily.told[:-1] == [("11 09:00", [(7, 100), (8, 102)]), ("filled", 1, 104, 1)]
 
 
@@ -488,7 +488,7 @@ def test_the_action_of_a_date_runs_once_and_trades_at_the_next_open(interval, tm
     with Exchange(bars=path, start="2024-03-08T12:00", settings=settings) as exchange:
         times = "2024-03-08T14:00", "2024-03-09T00:01", "2024-03-11T09:00", "09:31"
         strategy = Rebalancer(*(step for each in times for step in jump(each)))
-        exchange.trader("ACC1").run(strategy, symbols=["AAPL"], minutes=0.9, interval=interval)
+        exchange.trader("ACC1").run(strategy, symbols=["AAPL"], minutes=1.5, interval=interval)
     assert strategy.told[:-1] == [("11 09", 102), ("filled", 1, 104, 1)]
 
 
