@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+from array import array
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from heapq import heappop, heappush, merge
-from itertools import chain, groupby, pairwise
+from itertools import chain, groupby, pairwise, repeat
 from operator import attrgetter
 from typing import Any, Final, NamedTuple
 
@@ -16,7 +17,7 @@ from replicated_exchange.backtest.history import BARS_KEPT, History
 from replicated_exchange.backtest.played import Played
 from replicated_exchange.backtest.strategy import Strategy
 from replicated_exchange.backtest.views import bar_view
-from replicated_exchange.bars.series import DAY_S, Bar, Series
+from replicated_exchange.bars.series import DAY_S, Bar, Series, maker_of
 from replicated_exchange.market.messages import Quote, Trade
 
 _END: Final = -1
@@ -38,12 +39,15 @@ class _Turn(NamedTuple):
 
 
 def _turns(played: Played, rank: int, book: BarBook) -> Iterator[_Turn]:
-    shift_ns = played.timeline.shift_ns
-    bars = played.series[book.symbol].part(played.places[book.symbol])
-    for bar, later in pairwise(chain(bars, [None])):
-        assert bar is not None, "only the last value is None"
-        next_ns = later.start_ns + shift_ns if later else _NEVER_NS
-        yield _Turn(bar.start_ns + shift_ns, rank, bar.end_ns + shift_ns, next_ns, book, bar)
+    series, places = played.series[book.symbol], played.places[book.symbol]
+    columns, shifted = series.columns(), played.timeline.shift_ns.__add__
+    starts_ns, ends_ns = (
+        array("q", map(shifted, columns[name][places.start : places.stop]))
+        for name in ("start_ns", "end_ns")
+    )
+    nexts_ns, bars = chain(starts_ns[1:], [_NEVER_NS]), series.part(places)
+    rows = zip(starts_ns, repeat(rank), ends_ns, nexts_ns, repeat(book), bars, strict=False)
+    return map(maker_of(_Turn), rows)
 
 
 def _are_aligned(series: Collection[Series]) -> bool:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import deque
-from typing import Final
+from typing import Any, Final
 
 from replicated_exchange.backtest.views import Bar
 from replicated_exchange.bars.series import Series
@@ -19,6 +19,8 @@ class History:
         self.symbol, self.whole, self.last = symbol, whole, last
         self.bars = deque[Bar](maxlen=BARS_KEPT)
         self.count = 0
+        self.frame: Any = None
+        """The bars of the whole run as a DataFrame, once an indicator has needed them."""
 
     def add(self, bar: Bar) -> None:
         self.bars.append(bar)

@@ -8,6 +8,7 @@ the function gets only the bars that have ended, and runs again when a value of 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
+from datetime import UTC
 from importlib import import_module
 from math import isnan, nan
 from operator import index
@@ -70,7 +71,9 @@ class Indicator:
         if history.whole is None:
             self._follow()
         else:
-            frame = _frame_of_series(history.whole, history.last)
+            if history.frame is None:
+                history.frame = _frame_of_series(history.whole, history.last)
+            frame = history.frame
             values = _column(function, frame)
             _check_no_look_ahead(function, frame, values)
             self._take(values)
@@ -203,7 +206,7 @@ def _numpy() -> Any:
 def _frame_of_series(whole: series.Series, count: int) -> Any:
     pandas = pandas_module()
     columns = {name: _numpy().array(each)[:count] for name, each in whole.columns().items()}
-    times = pandas.to_datetime(columns["start_ns"], utc=True).tz_convert(whole.zone)
+    times = pandas.DatetimeIndex(columns["start_ns"].view("M8[ns]"), tz=UTC).tz_convert(whole.zone)
     prices = {name: columns[name] / UNIT for name in _PRICES}
     return pandas.DataFrame({**prices, "volume": columns["volume"] * 1.0}, times.rename("time"))
 

@@ -37,6 +37,9 @@ class Bar(NamedTuple):
     volume: int
 
 
+_make_bar: Final = series.maker_of(Bar)
+
+
 class Quote(NamedTuple):
     """The best prices of an instrument. An empty side has the price None and the size 0.
 
@@ -123,7 +126,7 @@ def moment_of(epoch_ns: int, zone: tzinfo) -> datetime:
 
 def bar_view(symbol: str, bar: series.Bar, zone: tzinfo) -> Bar:
     prices = bar.open / UNIT, bar.high / UNIT, bar.low / UNIT, bar.close / UNIT
-    return Bar(moment_of(bar.start_ns, zone), symbol, *prices, bar.volume)
+    return _make_bar((moment_of(bar.start_ns, zone), symbol, *prices, bar.volume))
 
 
 def day_seconds(time_ns: int) -> float:

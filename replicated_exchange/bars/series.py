@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 from array import array
-from collections.abc import Container, Iterable, Iterator
+from collections.abc import Callable, Container, Iterable, Iterator
 from copy import copy
 from datetime import tzinfo
+from functools import partial
 from itertools import chain
 from typing import Final, NamedTuple
 
@@ -32,6 +33,11 @@ class Bar(NamedTuple):
     low: int
     close: int
     volume: int
+
+
+def maker_of[T: tuple[object, ...]](kind: type[T]) -> Callable[[Iterable[object]], T]:
+    """The `_make` of a NamedTuple without a call of Python code, for loops over all bars."""
+    return partial(tuple.__new__, kind)
 
 
 class Exact(NamedTuple):
@@ -108,7 +114,7 @@ class Series:
         """The bars from `places.start` to before `places.stop`."""
         width = len(Bar._fields)
         values = iter(memoryview(self._values)[places.start * width : places.stop * width])
-        return map(Bar._make, zip(*[values] * width, strict=True))
+        return map(maker_of(Bar), zip(*[values] * width, strict=True))
 
     def columns(self) -> dict[str, array[int]]:
         """The values of all bars, by the name of their field."""
