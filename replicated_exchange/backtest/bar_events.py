@@ -61,7 +61,7 @@ class BarEvents:
 
     def take(self, bars: Sequence[Bar]) -> None:
         """These have ended together, so the strategy knows all of them at the first call."""
-        if bars and self._open_date is not None:
+        if bars:
             self.pass_to(bars[0].time.date())
         for bar in bars:
             self.histories[bar.symbol].add(bar)

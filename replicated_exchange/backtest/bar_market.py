@@ -115,9 +115,9 @@ class BarMarket(BacktestMarket):
         self._trails = {each.order for each in self._waiting if _trails(each)}
         if self._is_called:
             self._liquidate()
+        positions = [self._position(book) for book in books]  # a changed exit may trade at once
         self._send_waiting(lambda request: not isinstance(request, Enter))
-        for book in books:
-            held = self._position(book)
+        for book, held in zip(books, positions, strict=True):
             if book.symbol in starting and any(_is_for_the_open(x, book) for x in self._waiting):
                 self._auction(book, TradingState.OPENING_AUCTION)
             elif book.is_crossed():

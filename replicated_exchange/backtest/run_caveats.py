@@ -79,6 +79,13 @@ def of_strategy(desk: Desk) -> Iterator[Caveat]:
         "position. Quantities are whole shares: give more cash, or a larger weight.",
     )
     yield from _warning(
+        "unlinked_exits",
+        targets.exits.unlinked,
+        f"In {targets.exits.unlinked:,} of the cases, a target could not add its take_profit to "
+        "shares that have only a stop. Their stop stays. Give both exits when the shares are "
+        "bought or sold short, and move them later.",
+    )
+    yield from _warning(
         "unfunded_targets",
         targets.unfunded,
         f"{targets.unfunded:,} of the purchases for a target have lacked over a tenth of their "

@@ -136,7 +136,7 @@ class Strategy:
         """Send the market orders that give this position, below 0 for a short one, and return them.
 
         Shares that the market does not fill are sent again after each bar. Orders that would close
-        the position shrink with it. The exits protect the whole position, and replace earlier ones.
+        the position shrink with it. The exits protect the whole position, and move earlier ones.
         """
         whole = shares and whole_shares("shares", abs(shares)) * (1 if shares > 0 else -1)
         targets = self._running.targets

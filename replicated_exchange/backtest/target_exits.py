@@ -1,8 +1,12 @@
-"""Keeps the stop-loss and the take-profit of a position at the prices that its target names."""
+"""Keeps the stop-loss and the take-profit of a position at the prices that its target names.
+
+A stop is changed, and never canceled and sent again. The exchange may reject the new order, for
+example in a halt, which would leave the position without a stop.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from typing import Final
 
 from replicated_exchange.arguments import UNIT
@@ -15,7 +19,8 @@ _FRACTION: Final = 0.1
 
 class TargetExits:
     """`orders_of` returns the open orders of an instrument that are not being canceled. `kept` is
-    always the part of the present position that stays, below 0 for a short one."""
+    always the part of the present position that stays, below 0 for a short one.
+    `unlinked` counts the stops beside which a take-profit could not be added."""
 
     def __init__(
         self,
@@ -23,7 +28,8 @@ class TargetExits:
         orders_of: Callable[[str], list[Order]],
     ) -> None:
         self._place, self._orders_of = place, orders_of
-        self._placed: dict[str, Order] = {}
+        self._placed: set[Order] = set()
+        self.unlinked = 0
 
     def wanted(
         self, symbol: str, kept: int, last: int, stop_loss: Price | None, take_profit: Price | None
@@ -42,17 +48,30 @@ class TargetExits:
                 stop_loss = each.stop_price
         return OrderOptions(stop_loss=stop_loss, take_profit=take_profit, time_in_force="gtc")
 
-    def withdraw_others(self, symbol: str, kept: int, exits: OrderOptions, tick: int) -> bool:
-        """Cancel the present exits unless they are these. Return whether `protect` must follow."""
-        present = self._present(symbol, kept)
-        stops = [each for each in present if each.stop_price is not None]
-        limits = [each for each in present if each.stop_price is None]
-        has_stop = _covers(stops, abs(kept), exits["stop_loss"], tick)
-        if not kept or (has_stop and _covers(limits, abs(kept), exits["take_profit"], tick)):
-            return False
-        for each in present:
-            each.cancel()
-        return True
+    def move(
+        self, symbol: str, kept: int, exits: OrderOptions, tick: int, shrunk: Mapping[Order, int]
+    ) -> int:
+        """Give the present exits these prices. Return the number of shares that they cover.
+        `shrunk` has the remaining shares of those whose reduction is on its way."""
+        stop_loss, take_profit = exits["stop_loss"], exits["take_profit"]
+        linked: dict[Order, list[Order]] = {}
+        for each in self._present(symbol, kept):
+            linked.setdefault(each._first or each, []).append(each)
+        covered = 0
+        for orders in linked.values():
+            stop = next((each for each in orders if each.stop_price is not None), None)
+            limit = next((each for each in orders if each.stop_price is None), None)
+            if limit and not stop and stop_loss is not None:
+                limit.cancel()  # only a new pair can link it with a stop
+                continue
+            left = max(shrunk.get(each, each.remaining) for each in orders)
+            if stop and _differs(stop.stop_price, stop_loss, tick):
+                stop.replace(stop.filled + left, stop_price=stop_loss)
+            if limit and _differs(limit.price, take_profit, tick):
+                limit.replace(limit.filled + left, take_profit)
+            self.unlinked += not limit and take_profit is not None
+            covered += left
+        return covered
 
     def protect(self, symbol: str, kept: int, exits: OrderOptions) -> None:
         stop, limit = exits["stop_loss"], exits["take_profit"]
@@ -63,25 +82,21 @@ class TargetExits:
             options["stop_price"] = stop
         elif stop is not None:
             options |= OrderOptions(stop_loss=stop, oco=True)
-        self._placed[symbol] = self._place(symbol, kept < 0, abs(kept), limit or "market", options)
+        order = self._place(symbol, kept < 0, abs(kept), limit or "market", options)
+        self._placed = {each for each in self._placed if each.is_open} | {order}
 
     def _present(self, symbol: str, kept: int) -> list[Order]:
         """The exits that have come with an entry, and those of `protect`. Other orders are the
         strategy's own business."""
-        side, placed = "sell" if kept > 0 else "buy", self._placed.get(symbol)
-        found = []
+        side, found = "sell" if kept > 0 else "buy", []
         for each in self._orders_of(symbol) if kept else ():
             first = each._first or each
             follows_entry = first.side != side and not first.is_open
-            if each.side == side and (first is placed or follows_entry):
+            if each.side == side and (first in self._placed or follows_entry):
                 found.append(each)
         return found
 
 
-def _covers(orders: list[Order], shares: int, price: Price | None, tick: int) -> bool:
-    """Whether the orders close exactly these shares at this price, or are absent without one."""
-    if price is None:
-        return not orders
-    prices = (each.stop_price or each.price or 0 for each in orders)
-    is_there = all(round(abs(each - float(price)) * UNIT) < tick for each in prices)
-    return is_there and sum(each.remaining for each in orders) == shares
+def _differs(present: float | None, wanted: Price | None, tick: int) -> bool:
+    """The present price has been rounded to the tick."""
+    return round(abs(float(present or 0) - float(wanted or 0)) * UNIT) >= tick

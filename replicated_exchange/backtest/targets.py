@@ -67,7 +67,7 @@ class Targets:
         self._desk = desk
         self._working: dict[str, _Target] = {}
         self._too_costly: list[Order] = []
-        self._exits = TargetExits(desk.place, self._orders)
+        self.exits = TargetExits(desk.place, self._orders)
         self.fitted = self.unfunded = self.unpriced = self.tiny = 0
 
     @property
@@ -96,18 +96,21 @@ class Targets:
     def set_with_exits(
         self, symbol: str, shares: int, stop_loss: Price | None, take_profit: Price | None
     ) -> list[Order]:
-        """The exits also replace those of the shares that stay. Raises ValueError."""
+        """The exits also apply to the shares that stay. Raises ValueError."""
         if stop_loss is None and take_profit is None:
             return self.set({symbol: shares})
         held, last = self._desk.holding(symbol).position, self._desk.quote(symbol).last
-        kept = _kept(held, _kept(self._expected(symbol), shares))
-        exits = self._exits.wanted(symbol, kept, last, stop_loss, take_profit)
+        expected = self._expected(symbol)
+        kept = _kept(held, staying := _kept(expected, shares))
+        exits = self.exits.wanted(symbol, kept, last, stop_loss, take_profit)
         tick = self._desk.floor.tickers[symbol].instrument.tick_size
-        is_new = self._exits.withdraw_others(symbol, kept, exits, tick)
-        orders = self._send({symbol: self._target(symbol, shares, exits)})
-        if is_new:
+        covered = self.exits.move(symbol, kept, exits, tick, self._shrink_exits(symbol, shares))
+        orders = self._send({symbol: _Target(shares, exits, self._expected(symbol), [])})
+        # Shares that are on their way bring their own exits, which have shrunk like the others.
+        bare = kept and abs(held) * staying // expected - covered
+        if (bare := min(bare, abs(kept))) > 0:
             working = dict(self._working)  # the desk forgets a target when it places an order
-            self._exits.protect(symbol, kept, exits)
+            self.exits.protect(symbol, bare if kept > 0 else -bare, exits)
             self._working = working
         return orders
 
@@ -129,7 +132,7 @@ class Targets:
             if target.orders:
                 self._working[symbol] = target
             elif symbol in self._working and not self._is_on_its_way(symbol):
-                del self._working[symbol]  # its rest is no longer wanted
+                del self._working[symbol]  # the position is right, so send nothing again
         return sent
 
     def forget(self, symbol: str) -> None:
@@ -213,10 +216,12 @@ class Targets:
         on_the_way = (_signed(x, x.remaining) for x in self._orders(symbol) if x._is_market)
         return self._desk.holding(symbol).position + sum(on_the_way)
 
-    def _shrink_exits(self, symbol: str, shares: int) -> None:
-        """An order that closes the present position must not later open the opposite one."""
+    def _shrink_exits(self, symbol: str, shares: int) -> dict[Order, int]:
+        """An order that closes the present position must not later open the opposite one. Return
+        the shares that will remain of each order that shrinks."""
         held = self._expected(symbol)
-        kept = _kept(held, shares)
+        kept, offered, shrunk = _kept(held, shares), 0, {}
+        offered_before: dict[Order, int] = {}  # rounding the running total loses no share
         for order in self._orders(symbol) if kept != held else ():
             entry = order._first
             waits_for_entry = entry and entry.side != order.side and not entry.filled
@@ -224,10 +229,14 @@ class Targets:
                 continue
             if entry and waits_for_entry and not entry._is_market:
                 continue
-            if left := order.remaining * kept // held:
+            before = offered_before.setdefault(entry or order, offered)
+            offered = max(offered, after := before + order.remaining)
+            if left := after * kept // held - before * kept // held:
                 order.replace(order.filled + left)
+                shrunk[order] = left
             else:
                 order.cancel()
+        return shrunk
 
     def _close(self, symbol: str, shares: int) -> Order:
         options = OrderOptions(short=False) if shares > 0 else OrderOptions()

@@ -492,6 +492,18 @@ def test_the_action_of_a_date_runs_once_and_trades_at_the_next_open(interval, tm
     assert strategy.told[:-1] == [("11 09", 102), ("filled", 1, 104, 1)]
 
 
+def test_a_stop_stays_if_a_halt_rejects_its_move(exchange, ann, bob):
+    bob.sell("AAPL", 10, 100)
+    script = Script(
+        lambda s: s.target_position("AAPL", 10, stop_loss=95),
+        lambda _: exchange.run("market halt AAPL"),
+        lambda s: s.target_position("AAPL", 10, stop_loss=97),
+    )
+    run(ann, script, 6, keep_orders=True)
+    assert [(x.stop_price, x.quantity) for x in ann.open_orders()] == [(95, 10)]
+    assert "the order is unchanged" in str(script.told)
+
+
 def test_a_target_moves_the_exits_of_its_position(ann, bob):
     bob.sell("AAPL", 20, 100)
     script = Script(

@@ -177,7 +177,35 @@ def test_an_exit_that_a_target_leaves_out_stays_and_a_repeated_one_sends_nothing
         my.target_position("XYZ", 10 * sign, stop_loss=100 - 9 * sign, take_profit=100 + 6 * sign)
 
     result = run(series(100, 100, 100, 100, 100 + 7 * sign), enter, move, move)
-    assert (traded(result), result.orders) == ({2: 10 * sign, 5: -10 * sign}, 5)
+    assert (traded(result), result.orders) == ({2: 10 * sign, 5: -10 * sign}, 3)
+
+
+@pytest.mark.parametrize(("first", "expected"), [(None, {"unlinked_exits": 1}), (130, {})])
+def test_a_later_take_profit_never_costs_the_stop(first, expected):
+    steps = (
+        lambda my: my.target_position("XYZ", 10, stop_loss=90, take_profit=first),
+        lambda my: my.target_position("XYZ", 10, take_profit=120),
+    )
+    result = run(series(100, 100, 100, 80), *steps)
+    assert (traded(result), caveats(result)) == ({2: 10, 4: -10}, expected)
+
+
+@pytest.mark.parametrize("margin", [True, False])
+def test_a_moved_stop_in_a_gap_leaves_nothing_for_the_sale_of_its_target(margin):
+    steps = (
+        lambda my: my.target_position("XYZ", 100, stop_loss=80),
+        lambda my: my.target_position("XYZ", 150, stop_loss=80),
+        lambda my: my.target_position("XYZ", 100, stop_loss=98),
+    )
+    result = run(series(100, 100, 100, 95), *steps, margin=margin)
+    assert (traded(result), caveats(result)) == ({2: 100, 3: 50, 4: -150}, {})
+
+
+def test_a_stop_moves_while_a_thin_market_fills_its_target():
+    steps = (lambda my, x=x: my.target_position("XYZ", 300, stop_loss=x) for x in (90, 92, 95))
+    result = run(series(*[(100, 400)] * 6), *steps)
+    stops = [(x.stop_price, x.remaining) for x in result.all_orders if x.status == "open"]
+    assert ({price for price, _ in stops}, sum(shares for _, shares in stops)) == ({95}, 300)
 
 
 @pytest.mark.parametrize("seed", range(10))
@@ -297,6 +325,7 @@ def crossings(other):
 
 def test_the_close_crosses_an_indicator_as_a_line_and_a_number_as_a_level():
     assert crossings(lambda bar: bar.close) == [4, 10, 16]
+    assert crossings(lambda bar: 104.0 + bar.time.day // 3 / 100) == [9]  # it changes at times
     assert crossings(lambda _: 104.0) == [10]  # the average equals it on the day before
 
 
