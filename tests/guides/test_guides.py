@@ -71,7 +71,8 @@ def test_drill(reader):
 
 @pytest.mark.long
 def test_fix_engine(reader):
-    reader.follow(GUIDES / "use/fix-engine.md")
+    for name in ("use/fix-engine.md", "use/fault-injection.md"):
+        reader.follow(GUIDES / name)
 
 
 @pytest.mark.long
@@ -135,12 +136,15 @@ def test_settlement_and_the_guides_that_continue_it(reader):
         "operate/monitor.md",
         "records/reports.md",
         "records/statements.md",
+        "records/reconciliation.md",
         "records/store.md",
         "records/archive.md",
+        "records/proofs.md",
         "records/surveillance.md",
         "records/kyc.md",
         "records/exports.md",
         "records/audit.md",
+        "records/four-eyes.md",
     ):
         reader.follow(GUIDES / name)
 
