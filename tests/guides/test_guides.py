@@ -40,7 +40,7 @@ def reader(network, tmp_path, request):
 
 
 def test_first_trade_and_the_guides_that_continue_it(reader):
-    for name in ("start/first-trade.md", "operate/backup.md"):
+    for name in ("start/first-trade.md", "operate/backup.md", "operate/restore.md"):
         reader.follow(GUIDES / name)
 
 
@@ -114,17 +114,23 @@ def test_own_market(reader):
 
 @pytest.mark.long
 def test_upgrade_and_resize(reader):
-    reader.follow(GUIDES / "operate/upgrade.md")
+    for name in ("operate/upgrade.md", "operate/resize.md"):
+        reader.follow(GUIDES / name)
 
 
 @pytest.mark.long
 def test_the_rules_in_one_exchange(reader):
     for name in (
         "rules/orders.md",
+        "rules/midpoint-book.md",
         "rules/trading-day.md",
+        "rules/price-bands.md",
         "rules/accounts.md",
+        "rules/risk-limits.md",
+        "rules/fees.md",
         "rules/margin.md",
         "rules/corporate-actions.md",
+        "rules/indices.md",
     ):
         reader.follow(GUIDES / name)
 
@@ -134,6 +140,8 @@ def test_settlement_and_the_guides_that_continue_it(reader):
     for name in (
         "rules/clearing.md",
         "operate/monitor.md",
+        "operate/objectives.md",
+        "operate/tracing.md",
         "records/reports.md",
         "records/statements.md",
         "records/reconciliation.md",

@@ -366,7 +366,7 @@ def test_lists_and_objections(location):
 
 def test_the_queries_of_the_manual(location):
     write_ledger(location, failing())
-    page = (Path(__file__).parents[3] / "docs/rules/clearing.md").read_text()
+    page = (Path(__file__).parents[3] / "docs/reference/ledger.md").read_text()
     examples = re.findall(r"```sql\n(.*?);\n```\n\n((?:    [^\n]*\n)+)", page, re.DOTALL)
     assert len(examples) >= 3
     with read_store(location) as database:
