@@ -198,7 +198,7 @@ def test_every_changed_removed_or_added_byte_of_a_file_is_found():
 
 
 def test_the_proof_in_the_manual_is_valid():
-    page = (Path(__file__).parents[3] / "docs/records/archive.md").read_text()
+    page = (Path(__file__).parents[3] / "docs/reference/archive-formats.md").read_text()
     text, key = re.search(
         r"(    c2sp.*?)\nThis proof is valid for the key `(.*?)`", page, re.S
     ).groups()

@@ -43,7 +43,7 @@ async def verb(*words):
 
 
 def verify_without_our_code(proof, keys):
-    """As docs/records/archive.md describes it, with pymerkle for the tree. Returns the event."""
+    """As docs/reference/archive-formats.md describes it, with pymerkle. Returns the event."""
     head, body, signatures = proof.split("\n\n")
     _, extra, index, *path = head.split("\n")
     _, size, root = body.split("\n")

@@ -31,6 +31,7 @@ from support.store_check import assert_equal_stores, assert_equals_events
 from replicated_exchange.cluster.codec import Refusal
 from replicated_exchange.cluster.errors import ClientRefused
 from replicated_exchange.cluster.gaps import Gaps
+from replicated_exchange.exchange.command_line.sql_schema import reference_page
 from replicated_exchange.exchange.config.errors import ConfigError
 from replicated_exchange.exchange.config.file import parse
 from replicated_exchange.oms.commands import CommandKind as Kind
@@ -502,7 +503,8 @@ def text_of(value):
 
 
 def test_the_manual_names_every_table_and_column():
-    page = (Path(__file__).parents[3] / "docs/records/store.md").read_text()
+    page = (Path(__file__).parents[3] / "docs/reference/sql-schema.md").read_text()
+    assert page == reference_page(), "run `make reference`"
     words = set(re.findall(r"`(\w+)`", page))
     assert {name for table in schema.TABLES for name in (table.name, *table.columns)} <= words
 
