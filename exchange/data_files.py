@@ -1,7 +1,7 @@
 """Every kind of file in the data folder, with its treatment in backup, restore, rescue and reset.
 
-These commands and `exchange recovery verify` act by this table, and docs/operate/backup.md shows
-it. A process that writes a new kind of file needs a row here.
+These commands and `exchange recovery verify` act by this table, and docs/reference/data-files.md
+shows it. A process that writes a new kind of file needs a row here.
 """
 
 from __future__ import annotations

@@ -48,14 +48,15 @@ from replicated_exchange.harness.report import check_running, settle
 from replicated_exchange.harness.trading.ledger import Ledger
 from replicated_exchange.harness.trading.reconcile import check_sessions
 
-RUNBOOKS = " ".join((ROOT / "docs/operate/runbooks.md").read_text().split())
+PAGES = sorted(ROOT.glob("docs/operate/runbooks-*.md"))
+RUNBOOKS = " ".join(word for page in PAGES for word in page.read_text().split())
 AFTER_BYTES = 128 << 10
 PATIENCE_S = scaled(30.0)
 
 
 def quoted(sentence: str) -> str:
-    """A sentence that docs/operate/runbooks.md has word for word: what an operator looks for."""
-    assert sentence in RUNBOOKS, f"docs/operate/runbooks.md does not say: {sentence}"
+    """A sentence that the runbooks have word for word: what an operator looks for."""
+    assert sentence in RUNBOOKS, f"no runbook says: {sentence}"
     return sentence
 
 

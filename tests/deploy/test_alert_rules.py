@@ -29,7 +29,9 @@ def test_each_alert_links_to_a_heading_of_the_runbooks():
     links = re.findall(r"runbook_url: (.*)#(.*)", (MONITORING / RULES).read_text())
     assert len(links) == len(ALERTS)
     for page, anchor in links:
-        assert anchor in anchors(ROOT / page)
+        row = re.search(rf'<a id="{anchor}"></a>\[.*\]\((.*)#(.*)\)', (ROOT / page).read_text())
+        assert row, f"{page} has no row with the id {anchor}"
+        assert row[2] in anchors((ROOT / page).with_name(row[1]))
 
 
 def test_each_alert_fires_in_a_case():

@@ -36,11 +36,11 @@ from replicated_exchange.exchange.backups.encryption import encrypting, make_key
 from replicated_exchange.exchange.backups.manifest import BackupError, read_manifest
 from replicated_exchange.exchange.backups.process_folders import folders_ahead
 from replicated_exchange.exchange.cli import cli
+from replicated_exchange.exchange.command_line.data_files_page import reference_page
 from replicated_exchange.exchange.data_files import (
     KINDS,
     Format,
     Rescue,
-    as_markdown,
     kind_of,
     unknown_files,
 )
@@ -110,8 +110,8 @@ def remove_nodes_and_gateways(data):
 
 
 def test_the_manual_shows_the_table():
-    page = (Path(__file__).parents[2] / "docs/operate/backup.md").read_text()
-    assert as_markdown() in page, f"docs/operate/backup.md needs this table:\n{as_markdown()}"
+    page = (Path(__file__).parents[2] / "docs/reference/data-files.md").read_text()
+    assert page == reference_page(), "run make reference"
 
 
 def test_verify_can_open_every_format():

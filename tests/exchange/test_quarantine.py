@@ -333,8 +333,8 @@ async def test_the_messages_of_a_relay_wait_until_the_quarantine_ends(tmp_path, 
 
 
 def commands_of_the_runbook():
-    page = (Path(__file__).parents[2] / "docs/operate/runbooks.md").read_text()
-    case = page.partition("### A command stops all nodes")[2].partition("\n### ")[0]
+    page = (Path(__file__).parents[2] / "docs/operate/runbooks-outages.md").read_text()
+    case = page.split("\n## A command stops all nodes\n")[1].partition("\n## ")[0]
     return [line.split() for line in re.findall(r"(?m)^    \$ exchange (.*)", case)]
 
 

@@ -141,8 +141,10 @@ def post_trade_families():
 
 
 def alert_rows():
+    index = (ROOT / "docs/operate/runbooks.md").read_text()
+    runbooks = dict(re.findall(r'<a id="(.*)"></a>\[.*\]\((.*)\)', index))
     for alert in ALERTS:
-        link = f"[{alert.name}](../operate/runbooks.md#{alert.runbook})"
+        link = f"[{alert.name}](../operate/{runbooks[alert.runbook]})"
         yield f"| {link} | {alert.severity} | {alert.condition} | {alert.holds} |"
 
 

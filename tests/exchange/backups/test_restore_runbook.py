@@ -27,7 +27,7 @@ from replicated_exchange.marketdata.receiver import FeedReceiver
 from replicated_exchange.oms.events import EventKind
 from replicated_exchange.protocols import soupbintcp
 
-RUNBOOKS = (Path(__file__).parents[3] / "docs/operate/runbooks.md").read_text()
+RUNBOOKS = (Path(__file__).parents[3] / "docs/operate/restore.md").read_text()
 UNDONE = [
     *("payments", "venue_fills"),
     *("revocations", "kill_switches", "statuses", "lowered_limits", "password_changes"),

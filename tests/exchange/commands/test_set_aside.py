@@ -81,8 +81,9 @@ def test_no_message_and_no_runbook_moves_or_deletes_data_by_hand():
         for line, text in messages(path)
         if is_harmful(text) and not text.startswith("trap ")  # it removes its own scratch folder
     ]
-    guides = ("runbooks", "backup", "disaster-recovery", "upgrade")
-    for page in (*(f"operate/{name}" for name in guides), "connect/events"):
+    guides = ["backup", "restore", "disaster-recovery", "upgrade", "resize"]
+    guides += [path.stem for path in ROOT.glob("docs/operate/runbooks*.md")]
+    for page in (*(f"operate/{name}" for name in guides), "reference/recovery", "connect/events"):
         steps = re.split(r"\n(?:\n|(?=\||\d+\. |\* ))", (ROOT / f"docs/{page}.md").read_text())
         found += [f"{page}.md: {step}" for step in steps if is_harmful(step)]
     assert found == [], "name `exchange recovery set-aside`, or say that it loses nothing"
