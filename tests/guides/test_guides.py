@@ -87,11 +87,15 @@ def test_guides_for_python(reader, name):
 def test_interfaces(reader):
     for name in (
         "connect/rest.md",
+        "connect/websocket.md",
         "connect/alpaca.md",
         "connect/notifications.md",
         "connect/fix.md",
+        "connect/drop-copy.md",
         "connect/ouch.md",
         "connect/market-data.md",
+        "connect/itch.md",
+        "connect/historical-data.md",
         "connect/events.md",
     ):
         reader.follow(GUIDES / name)
