@@ -11,7 +11,17 @@ from support.markdown import PAGES, ROOT, anchors, headings, prose
 
 from replicated_exchange.exchange.config.file import TABLES
 
-INTERFACES = ("fix.md", "market-data.md", "ouch.md", "rest.md")
+INTERFACES = (
+    "connect/fix.md",
+    "connect/fix-market-data.md",
+    "connect/kafka.md",
+    "connect/ouch.md",
+    "connect/rest.md",
+    "connect/websocket.md",
+    "operate/market-data.md",
+    "reference/fix-rules-of-engagement.md",
+    "reference/ouch-messages.md",
+)
 _CODE = re.compile(r"`[^`\n]+`")
 _LINK = re.compile(r"\]\(([^)\s]+)\)")
 _CITATION = re.compile(r'docs/(\w+/[\w-]+\.md)(?:#([\w-]+)|, "?([A-Z].{0,80}))?')
@@ -33,7 +43,7 @@ def test_links_lead_somewhere(page):
 
 @pytest.mark.parametrize("name", INTERFACES)
 def test_settings_exist(name):
-    named = re.findall(r"`(\w+)\.(\w+)`", prose(ROOT / "docs/connect" / name))
+    named = re.findall(r"`(\w+)\.(\w+)`", prose(ROOT / "docs" / name))
     assert named
     for table, setting in named:
         assert setting in {field.name for field in fields(TABLES[table])}, f"{table}.{setting}"

@@ -87,7 +87,7 @@ async def test_nothing_is_lost_or_doubled_when_the_leader_and_market_data_are_ki
         assert (summary["summary"]["messages"], summary["summary"]["findings"]) == (position, 0)
 
         bids = repr(feed.depth.book("AAPL").bids(5))
-        page = (DOCS / "connect/market-data.md").read_text()
+        page = (DOCS / "connect/itch.md").read_text()
         examples = re.findall(r"```python\n(.*?)```", page, re.DOTALL)
         lines = await asyncio.gather(*(first_line_of_example(each, config) for each in examples))
         assert lines == [f"{bids}\n"] * 2

@@ -1,4 +1,4 @@
-"""The page about FIX shows pieces of stories, and names only stories and settings that exist."""
+"""The pages about FIX show pieces of stories, and name only stories and settings that exist."""
 
 from __future__ import annotations
 
@@ -17,7 +17,13 @@ from replicated_exchange.gateway.fix.session_layer.settings import FixSessionSet
 
 ROOT = Path(__file__).parents[3]
 STORIES = {story.name: story for story in read_stories("gateway/fix")}
-PAGE = (ROOT / "docs/connect/fix.md").read_text(encoding="utf-8")
+PAGES = (
+    "connect/fix.md",
+    "connect/drop-copy.md",
+    "connect/fix-market-data.md",
+    "reference/fix-rules-of-engagement.md",
+)
+PAGE = "\n".join((ROOT / "docs" / name).read_text(encoding="utf-8") for name in PAGES)
 EXAMPLES = re.findall(r"<!-- (\w+) -->\n```\n(.*?)```", PAGE, re.DOTALL)
 assert EXAMPLES, "the page marks each example with the name of its story"
 SECTIONS = (
