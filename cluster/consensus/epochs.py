@@ -1,4 +1,4 @@
-"""Takes a node from one set of voters to the next. docs/internals/consensus.md describes the
+"""Takes a node from one set of voters to the next. docs/internals/safety-rules.md describes the
 method.
 
 1. The leader commits a stop entry, and nothing after it (`RaftCore.advance`).

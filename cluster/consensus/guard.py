@@ -1,9 +1,9 @@
 """The safety rules between the network and pysyncobj.
 
-pysyncobj 0.3.17 has faults that lose acknowledged entries; docs/internals/consensus.md lists them
-as A1, A2 and so on. Every message to or from it passes these rules. They are pure functions that do
-not change their arguments, so each can be tested, simulated and removed alone. Each docstring
-describes the failure that its rule prevents.
+pysyncobj 0.3.17 has faults that lose acknowledged entries; docs/internals/safety-rules.md lists
+them as A1, A2 and so on. Every message to or from it passes these rules. They are pure functions
+that do not change their arguments, so each can be tested, simulated and removed alone. Each
+docstring describes the failure that its rule prevents.
 """
 
 from __future__ import annotations

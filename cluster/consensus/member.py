@@ -18,8 +18,8 @@ A node that is not a voter takes no part in this. Its entries come from observer
 
 A *beat* is this node's periodic look at its timeouts. A *tick* lets pysyncobj act, and runs only if
 there is work. An `epoch` that comes with a peer numbers the connection to that peer. The epoch of
-the voters has the key "era" in messages (epochs.py). docs/internals/consensus.md lists the safety
-rules, such as A4.
+the voters has the key "era" in messages (epochs.py). docs/internals/safety-rules.md lists the
+safety rules, such as A4.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Large writes and deletions in small steps (docs/internals/architecture.md).
+"""Large writes and deletions in small steps (docs/internals/storage.md).
 
 The sync of a journal waits for all bytes that its device has received since the last sync of any
 file. The kernel collects the bytes of a writer for half a minute, and then sends them at once. So

@@ -2,7 +2,7 @@
 
 The services mark their heartbeats and polls (cluster/clocks/routine.py). This module decides when
 the loop rests, and where each timer stands in the queue meanwhile. The rule is explained in
-docs/internals/architecture.md, "Idle virtual time".
+docs/internals/embedded.md, "Idle virtual time".
 """
 
 from __future__ import annotations
