@@ -81,7 +81,7 @@ def test_no_message_and_no_runbook_moves_or_deletes_data_by_hand():
         for line, text in messages(path)
         if is_harmful(text) and not text.startswith("trap ")  # it removes its own scratch folder
     ]
-    guides = ["backup", "restore", "disaster-recovery", "upgrade", "resize"]
+    guides = ["backup", "restore", "disaster-recovery", "second-site", "upgrade", "resize"]
     guides += [path.stem for path in ROOT.glob("docs/operate/runbooks*.md")]
     for page in (*(f"operate/{name}" for name in guides), "reference/recovery", "connect/events"):
         steps = re.split(r"\n(?:\n|(?=\||\d+\. |\* ))", (ROOT / f"docs/{page}.md").read_text())
