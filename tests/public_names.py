@@ -1,4 +1,4 @@
-"""Prints the signatures of the public Python names (docs/reference/python-api.md) as JSON.
+"""Prints the signatures of the public Python names (docs/reference/public-names.md) as JSON.
 
     RELEASE/.venv/bin/python -P tests/public_names.py > tests/exchange/releases/COMMIT-names.json
 

@@ -137,6 +137,7 @@ WITH_THE_REAL_STREAMS = (
         "exchange.healthcheck.",
         "exchange.command_line.fix_fields.",
         "exchange.command_line.reject_reasons.",
+        "replicated_exchange.api_reference.",
         "exchange.command_line.sql_schema.",
     ),
     *("exchange.console.", "exchange.commands.console.", "replicated_exchange.market.sniping."),

@@ -1,4 +1,4 @@
-"""The Python names that programs of users may rely on (docs/reference/python-api.md). The record
+"""The Python names that programs of users may rely on (docs/reference/public-names.md). The record
 of a release never changes: a name that moves keeps an alias, and a new parameter has a default."""
 
 from __future__ import annotations
@@ -14,6 +14,7 @@ import public_names
 import pytest
 from public_names import PUBLIC, VALUE, breaks, described
 
+from replicated_exchange import api_reference
 from replicated_exchange.backtest.result import Curves
 from replicated_exchange.cluster import codec
 from replicated_exchange.cluster.client import ClusterClient
@@ -112,5 +113,23 @@ def test_instances_have_their_attributes():
 
 
 def test_the_manual_names_every_public_module():
-    page = (Path(__file__).parents[1] / "docs/reference/python-api.md").read_text()
+    page = (Path(__file__).parents[1] / "docs/reference/public-names.md").read_text()
     assert [module for module in PUBLIC if f"`{module}" not in page] == []
+
+
+def test_the_reference_is_that_of_the_code():
+    page = (Path(__file__).parents[1] / "docs/reference/python-api.md").read_text()
+    assert page == api_reference.reference_page(), "run: make reference"
+
+
+@pytest.mark.parametrize("package", ["replicated_exchange", "replicated_exchange.backtest"])
+def test_the_reference_has_every_exported_name(package):
+    shown = {
+        resolve_name(f"replicated_exchange.{module}:{name}")
+        for modules in api_reference.SECTIONS.values()
+        for module, names in modules.items()
+        for name in names.split()
+    }
+    exports = import_module(package)
+    names = set(exports.__all__) - {"backtest"}  # it can be the callable package
+    assert [name for name in names if getattr(exports, name) not in shown] == []

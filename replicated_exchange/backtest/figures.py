@@ -19,7 +19,7 @@ _REQUIRED: Final[Any] = object()
 class Holding(NamedTuple):
     """One instrument at the end. The first and last price are midpoints, and `exit_price` is the
     average price at which the position counts. No order of others would take `beyond_depth` of its
-    shares. The profits are as in Figures."""
+    shares. The profits are as in the result."""
 
     symbol: str
     first_price: float
@@ -39,7 +39,7 @@ class Curves(dict[str, Any]):
     `positions` are those of the instrument `symbol`, in which the strategy has traded most. Only a
     backtest on bars has the last two.
 
-    An index or a slice selects from the first five, which were a tuple in release 0.4."""
+    An index or a slice selects from the first five."""
 
     times: Sequence[Moment]
     profits: Sequence[float]
@@ -118,10 +118,12 @@ class Figures:
     flow: FlowFacts | None = None
     """The counts of the rows of recorded flow."""
     all_orders: list[OrderValues] = field(default_factory=list, repr=False)
+    """The last 200,000 orders."""
     performance: Performance | None = None
-    """Only a backtest on bars has this and the following four."""
+    """Only a backtest on bars has this, `buy_and_hold` and `spread_cost`."""
     buy_and_hold: Performance | None = None
     spread_cost: float | None = None
+    """The slippage: what the fills have cost in spread and price impact."""
     notes: list[str] = field(default_factory=list, repr=False)
     """The texts of the caveats."""
     caveats: list[Caveat] = field(default_factory=list)

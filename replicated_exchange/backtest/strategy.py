@@ -51,6 +51,10 @@ class Strategy:
     sees is as old as its delay, each request takes the same time to reach the exchange, and its own
     code takes no time. Class attributes are parameters, which `MyStrategy(days=20)` changes.
     `--set` changes those with numbers, texts or truth values.
+
+    A strategy can trade up to 100 instruments. Prices are floats, which are rounded to 0.0001. A
+    price between two ticks is rejected, or on bars rounded to a tick. Handlers and actions must be
+    plain functions, without `async` or `yield`. An exception in one of them ends the run.
     """
 
     depth = 0
@@ -87,7 +91,7 @@ class Strategy:
         """The best prices, their sizes, the levels within `depth` or the state have changed."""
 
     def on_trade(self, trade: Trade) -> None:
-        """Anybody has traded."""
+        """Anybody has traded, also with a hidden order."""
 
     def on_fill(self, order: Order, fill: Fill) -> None:
         """An order has traded. Position and cash already include the fill."""
@@ -111,7 +115,7 @@ class Strategy:
         **options: Unpack[OrderOptions],
     ) -> Order:
         """Send a limit order, or a market order with the price "market". The options are those of
-        `Trader.buy`."""
+        `Trader.buy`. An order for 0 shares is canceled without being sent."""
         return self._running.place(self._known(symbol), True, quantity, price, options)
 
     def sell(
@@ -177,6 +181,7 @@ class Strategy:
         return [each for each in orders if symbol is None or each.symbol == self._known(symbol)]
 
     def cancel_all(self, symbol: str | None = None) -> None:
+        """Cancel the strategy's open orders."""
         for order in Strategy.orders(self, symbol):  # a subclass may use the name for a list
             order.cancel()
 

@@ -6,9 +6,11 @@ from typing import NamedTuple
 
 
 class Caveat(NamedTuple):
+    """One thing that a reader of bars or a backtest has invented, assumed or changed."""
+
     kind: str
-    """A stable name for programs, such as "scaled_prices". docs/use/backtest.md and
-    docs/use/bar-files.md list all."""
+    """A stable name for programs, such as "scaled_prices". docs/reference/backtest-results.md
+    lists all."""
     symbol: str
     """The instrument, or "" if the caveat concerns the whole run."""
     cases: int

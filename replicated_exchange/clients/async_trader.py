@@ -69,6 +69,10 @@ class AsyncTrader:
 
     `url` is that of a web gateway, or a list of several. A request is repeated for `timeout`
     seconds. `tls` is the file of a certificate authority, or an ssl.SSLContext.
+
+    Amounts are `Decimal`, and times are in UTC. A float that you pass as a price is rounded to
+    0.0001, and no other type is rounded. `Rows` is a list and `BySymbol` a dict. With pandas, both
+    have the attribute `df`, a DataFrame of floats.
     """
 
     def __init__(

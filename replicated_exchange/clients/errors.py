@@ -10,8 +10,7 @@ class ExchangeError(Exception):
 class Rejected(ExchangeError):
     """The exchange has refused a request, which has changed nothing. The text is its sentence.
 
-    `code` is the error code of docs/connect/rest.md. A rejected order also has a `reason`, such
-    as
+    `code` is the error code of docs/connect/rest.md. A rejected order also has a `reason`, such as
     "PRICE_OFF_GRID", and an `order_id`.
     """
 
@@ -36,7 +35,8 @@ class OutcomeUnknown(ExchangeError):
 
 
 class UpdatesLost(ExchangeError):
-    """The exchange no longer has the updates that come next. They continue after `sequence`."""
+    """The gateway no longer keeps the next updates, or a restore from a backup has undone some. The
+    trader has reloaded its open orders. The updates continue after `sequence`."""
 
     def __init__(self, text: str, sequence: int | str = 0) -> None:
         super().__init__(text)

@@ -15,36 +15,54 @@ Price = Decimal | str | int | float
 
 
 class OrderOptions(TypedDict, total=False):
-    """The keyword arguments of `buy` and `sell` (docs/use/bot.md). None is the same
-    as absent."""
+    """The keyword arguments of `buy` and `sell`. None is the same as absent. The order types are
+    explained in docs/rules/orders.md."""
 
     time_in_force: str | None
+    """One of "day" (the default), "gtc", "ioc", "fok", "gtd", "at_the_open" and "at_the_close"."""
     expire_time: datetime | str | None
+    """A time with a zone. It implies "gtd"."""
     client_order_id: str | None
+    """Your own ID, unique for the trading day; by default a random one. With the ID of a GTC order
+    that is still open, even on a later day, the call returns that order and enters no new one."""
     short: bool | Literal["exempt"] | None
+    """A margin account must set it to sell shares that it does not have."""
     stop_price: Price | None
     trail_amount: Price | None
     trail_percent: Price | None
     peg: str | None
+    """One of "primary", "market" and "midpoint". `peg_offset` is a distance from that price."""
     peg_offset: Price | None
     display: int | None
+    """The displayed shares of an iceberg order."""
     display_range: int | None
     min_quantity: int | None
     hidden: bool | None
     post_only: bool | None
     all_or_none: bool | None
     reduce_only: bool | None
+    """The order may only reduce a position. It must be a market order with a quantity and no other
+    options."""
     routable: bool | None
     intermarket_sweep: bool | None
     self_trade_group: int | None
     self_trade_action: str | None
+    """One of "cancel_newest", "cancel_oldest", "cancel_both" and "decrement"."""
     notional: Price | None
+    """An amount of money, in place of the quantity."""
     take_profit: Price | None
+    """The price of an attached take-profit. With `stop_loss`, the order is a bracket, and with only
+    one of the two an OTO."""
     stop_loss: Price | None
     stop_loss_limit: Price | None
+    """The limit of the attached stop-loss, which `stop_loss` triggers."""
     oco: bool | None
+    """The order and its `stop_loss` cancel each other."""
     book: str | None
+    """Either "lit" or "midpoint". Backtests have no midpoint book."""
     first_sent: datetime | str | None
+    """The time of the first attempt with your own `client_order_id`. It makes a retry safe after a
+    restart on a later trading day."""
 
 
 class ChangeOptions(TypedDict, total=False):

@@ -41,7 +41,7 @@ class Order:
     columns of a DataFrame."""
 
     time: datetime | None
-    """Of its entry. None while the trader has seen only later updates of it."""
+    """The time of its entry. None while the trader has seen only later updates of it."""
     id: str
     client_order_id: str
     symbol: str

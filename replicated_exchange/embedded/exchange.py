@@ -52,7 +52,8 @@ _TRADERS: Final = "traders"
 
 
 class CommandFailed(Exception):
-    """A command has ended with an exit code other than 0. The text is that of its stderr."""
+    """A command has ended with an exit code other than 0. The text is that of its stderr. It has
+    `returncode`, `stdout` and `stderr`."""
 
     def __init__(self, words: list[str], outcome: Outcome) -> None:
         said = (outcome.stderr.strip() or outcome.stdout.strip()).removeprefix("exchange: ")
@@ -79,19 +80,29 @@ class Exchange:
     """Three nodes, the gateways, market data, the post-trade process and the pages, on free ports
     of 127.0.0.1. It is ready when the constructor returns, and runs until `close`.
 
-    `start` selects virtual time, and is a time in the exchange's zone unless it names another. With
-    the same `start` and `seed`, the same calls give the same results. With `real_pace`, time runs
-    by itself from `start` on, so that outside clients can connect, and it can still jump.
-
-    `instruments` and `accounts` are lists of names, dicts, or CSV files. `positions` are the shares
-    that accounts start with: {"ACC1": {"AAPL": 100}}. `settings` are keys of exchange.toml, such as
-    {"trading_day.enabled": True}, and `config` is such a file. `traders` starts simulated traders:
-    True, or the options of `exchange sim traders`. `folder` is an empty folder that keeps the data
-    and logs afterwards. `spares` adds those of `exchange init --spares`; `provoke` then refuses.
-    `partitions` divides the instruments among so many matching engines.
-
-    `bars` are candles that the market follows: a CSV file, a DataFrame, a list of files, or a dict
-    by symbol. They give the instruments and the default of `start`. Earlier bars are history.
+    * `instruments`: `["AAPL", "XYZ"]`, `{"XYZ": "25.00"}` with the starting price,
+      `{"XYZ": {"tick_size": "0.05"}}` with any key of `[[instruments]]`, or a CSV file.
+    * `accounts`: `["A", "B"]` for house accounts, `{"ANN": 50_000}` for a cash account,
+      `{"BOB": {"type": "margin", "cash": 10_000}}` with any key of `[[accounts]]`, or a CSV file.
+      An account without the key `firm` is a firm of its own.
+    * `positions`: the shares that accounts start with, valued at the starting price:
+      `{"ACC1": {"AAPL": 100}}`.
+    * `settings`: keys of exchange.toml, such as `{"trading_day.enabled": True}`.
+    * `config`: an exchange.toml whose instruments, accounts, clients and rules are used. Its
+      addresses, folders, certificates, sites, venues and outside servers are ignored, so that a
+      test cannot reach a real exchange.
+    * `start`: selects virtual time. It is a time in the exchange's zone unless it names another.
+    * `seed`: with the same `start` and `seed`, the same calls give the same results. It also
+      determines API keys and passwords, so they are not secret.
+    * `real_pace`: time runs by itself from `start` or from now on, so that outside clients can
+      connect, and it can still jump. It cannot be combined with `seed`.
+    * `traders`: starts simulated traders. It is True, or the options of `exchange sim traders`.
+    * `bars`: candles that the market follows, as a CSV file, a DataFrame, a list of files, or a
+      dict by symbol. They give the default of `start`, and without `config` the instruments and the
+      time zone. Earlier bars are history.
+    * `folder`: an empty folder that keeps the data and logs. `exchange up` can continue from it.
+    * `spares`: adds the hot standbys of `exchange init --spares`. `provoke` then refuses.
+    * `partitions`: divides the instruments among so many matching engines.
 
     Raises ValueError for a wrong argument, and EmbeddedError if a service does not start.
     """
@@ -135,7 +146,7 @@ class Exchange:
         self._is_closed = False
         try:
             self.folder = _own_folder(folder, at_close)
-            """Has exchange.toml, and the data and logs."""
+            """The folder with exchange.toml, the data and the logs."""
             paced = PacedClock() if real_pace else None
             loop = EmbeddedLoop(0, seed or 0) if is_virtual else EmbeddedLoop(paced=paced)
             self._driver = Driver(loop)
@@ -184,7 +195,7 @@ class Exchange:
 
     @property
     def fix_address(self) -> Address:
-        """Host and port of order entry over FIX. With spares, of the gateway that serves now."""
+        """Host and port of order entry over FIX; with a hot standby, of the active gateway."""
         self._warn_if_virtual()
         return self._serving_fix()
 
@@ -195,7 +206,7 @@ class Exchange:
 
     @property
     def fix_addresses(self) -> list[Address]:
-        """Those of the FIX gateway and of its spare, for a client that fails over."""
+        """The addresses of the FIX gateway and its hot standby, for a client that fails over."""
         return [each.addresses["fix"] for each in pair_of(self._config, self._config.process(FIX))]
 
     @property
@@ -309,7 +320,8 @@ class Exchange:
 
     def run(self, command: str, *words: object, stdin: str = "") -> Any:
         """Run a command of `exchange`, such as run("market halt AAPL"), and return its JSON, or its
-        text if it prints none. Further `words` are added unchanged. Raises CommandFailed."""
+        text if it prints none. Further `words` are added unchanged. A command that would ask
+        needs `--yes`. Raises CommandFailed."""
         if not isinstance(command, str):
             raise TypeError(f'give the command as a string, such as "status", not {command!r}')
         line = [*shlex.split(command), *map(str, words)]
@@ -330,7 +342,7 @@ class Exchange:
             return outcome.stdout
 
     def provoke(self, fault: str, session: str = "", **options: object) -> Any:
-        """Make a FIX session or a web account meet a fault: provoke("fill", "ACC1", quantity=40)
+        """Inject a fault into a FIX session or a web account: provoke("fill", "ACC1", quantity=40)
         runs `exchange sim provoke fill ACC1 --quantity 40`."""
         if self._driver.run(self._lacks_user(session)):
             self.credentials(session)
@@ -382,7 +394,7 @@ class Exchange:
 
     @property
     def running(self) -> list[str]:
-        """The names of those that run."""
+        """The names of the services that run."""
         return [name for name, each in self._services.all_running().items() if each.runs]
 
     @property

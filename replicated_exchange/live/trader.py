@@ -57,8 +57,9 @@ def _iterating[**Arguments, Value](
 class Trader:
     """Trades for the account of an API key; see `connect`. Any thread may call it.
 
-    `run` runs a coroutine on a loop and blocks until it is done. By default the trader has a loop
-    in a thread of its own.
+    It has the methods of `AsyncTrader` as blocking calls, such as `buy`, `cancel` and `quote`.
+    `updates`, `watch_quotes` and `watch_books` are plain iterators. A forked child process must
+    call `connect` again.
     """
 
     def __init__(
@@ -71,6 +72,8 @@ class Trader:
         tls: ssl.SSLContext | str | Path | None = None,
         run: Run | None = None,
     ) -> None:
+        """`run` runs a coroutine on a loop and blocks until it is done. By default the trader has a
+        loop in a thread of its own."""
         self._core = AsyncTrader(url, key_id, secret, timeout=timeout, tls=tls)
         self._core._orders.actions = self
         self._thread: LoopThread | None = None
@@ -208,7 +211,8 @@ def connect(
     """Connect to a running exchange with an API key of `exchange users add`.
 
     `url` is that of a web gateway, or a list of several. A request is repeated for `timeout`
-    seconds. `tls` is the file of a certificate authority, or an ssl.SSLContext. Raises Rejected for
-    a wrong key, and Unavailable if no gateway answers.
+    seconds. `tls` is the file of a certificate authority, or an ssl.SSLContext; by default the
+    machine's authorities count. The key of a viewer can only read. Raises Rejected for a wrong key,
+    and Unavailable if no gateway answers.
     """
     return Trader(url, key_id, secret, timeout=timeout, tls=tls)
