@@ -14,7 +14,6 @@ from replicated_exchange.exchange.config.file import TABLES
 INTERFACES = (
     "connect/fix.md",
     "connect/fix-market-data.md",
-    "connect/kafka.md",
     "connect/ouch.md",
     "connect/rest.md",
     "connect/websocket.md",
