@@ -68,6 +68,9 @@ reference: $(VENV)/.runtime  ## write the generated pages of the manual again
 	$(BIN)/exchange records events reference > docs/reference/event-types.md
 	$(BIN)/python -m replicated_exchange.exchange.command_line.reject_reasons > docs/reference/reject-reasons.md
 	$(BIN)/python -m replicated_exchange.exchange.command_line.fix_fields > docs/reference/fix-fields.md
+	$(BIN)/python -m replicated_exchange.exchange.command_line.sql_schema > docs/reference/sql-schema.md
+	$(BIN)/python -m replicated_exchange.exchange.command_line.data_files_page > docs/reference/data-files.md
+	$(BIN)/python -m replicated_exchange.api_reference > docs/reference/python-api.md
 
 audit: $(VENV)/.audit  ## has a package of the image a known advisory?
 	$(BIN)/python deploy/audit.py

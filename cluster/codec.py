@@ -339,7 +339,7 @@ def _of_another_program(what: str, found: Any, known: int) -> CodecError:
     if type(found) is int and found < known:
         advice = (
             "apply it with the program that wrote it, up to "
-            "a snapshot (docs/operate/runbooks.md, Upgrade)"
+            "a snapshot (docs/operate/runbooks-nodes.md, Upgrade)"
         )
     return CodecError(
         f"log entry with {what} {safe_repr(found)}; this program has {known}: {advice}"
@@ -401,7 +401,7 @@ class Refusal(StrEnum):
 
 OLDER_PROGRAM: Final = (
     "the node runs an older program, which does not know this request: upgrade it "
-    "(docs/operate/runbooks.md, Upgrade)"
+    "(docs/operate/runbooks-nodes.md, Upgrade)"
 )
 """The text of Refusal.OLD_NODE."""
 

@@ -11,7 +11,7 @@ from replicated_exchange.cluster.codec import NO_HASH, NO_ROOM, Refusal
 
 NOT_LEADING: Final = "is not the leader"
 NO_NODE_ANSWERS: Final = "no node answers: is the exchange up?"
-RUNBOOK: Final = "docs/operate/runbooks.md, A command stops all nodes"
+RUNBOOK: Final = "docs/operate/runbooks-outages.md, A command stops all nodes"
 
 
 class JournalError(Exception):

@@ -343,7 +343,8 @@ class GatewayProcess[Settings: ProcessSettings](ABC):
             advice = (
                 f" {self.settings.data_dir} is newer than the data of the nodes, which show no "
                 "restore, rescue or promotion. Keep it: the NODES may be the wrong ones, and may "
-                "have lost their log. See docs/operate/runbooks.md, The voters have another history"
+                "have lost their log. See docs/operate/runbooks-outages.md, The voters have "
+                "another history"
             )
         return advice
 

@@ -1,6 +1,6 @@
 """A client of the feed over SoupBinTCP. It reconnects by itself and yields each message once.
 
-docs/connect/market-data.md has an example that starts from a snapshot.
+docs/connect/itch.md has an example that starts from a snapshot.
 """
 
 from __future__ import annotations

@@ -2,7 +2,7 @@
 price that the owner supplies.
 
 A limit only decides whether an order takes part, so the priority is time. Two orders *fit* if one
-trade reaches the minimum quantities of both. See docs/rules/orders.md.
+trade reaches the minimum quantities of both. See docs/rules/midpoint-book.md.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """The faults that an operator can make a FIX or web session meet on a test exchange.
 
 The state machine keeps none of them. It checks a Provoke and passes it to the session's gateway,
-which decides whether this is a test exchange. See docs/use/fix-engine.md.
+which decides whether this is a test exchange. See docs/use/fault-injection.md.
 """
 
 from __future__ import annotations

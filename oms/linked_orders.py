@@ -1,5 +1,5 @@
 """How the orders of a bracket, an OCO or an OTO belong together. See
-docs/rules/orders.md."""
+docs/rules/linked-orders.md."""
 
 from __future__ import annotations
 

@@ -1,1 +1,1 @@
-"""Everything that follows a trade: readers of the numbered events (docs/records/store.md)."""
+"""Everything that follows a trade: readers of the numbered events (docs/records/post-trade.md)."""

@@ -19,9 +19,9 @@ from replicated_exchange.posttrade.consumer import Unavailable
 _COMPARED_EVENTS: Final = 200
 """A reader does not get every event, so the check looks at several."""
 UNLESS_RESET: Final = (
-    "If there was no reset, the NODES may have the wrong data: see docs/operate/runbooks.md, The "
-    "voters have another history. After a reset, `exchange records store rebuild --force` sets "
-    "all its rows aside"
+    "If there was no reset, the NODES may have the wrong data: see "
+    "docs/operate/runbooks-outages.md, The voters have another history. After a reset, "
+    "`exchange records store rebuild --force` sets all its rows aside"
 )
 _AFTER_A_JUMP: Final = 10**13
 """Event numbers so far above their base come from the jump of a restore (cluster/gaps.py)."""

@@ -1,4 +1,4 @@
-"""Prints the types and shapes of the public results as JSON (docs/internals/testing.md).
+"""Prints the shapes of the public results as JSON (docs/internals/compatibility-tests.md).
 
     RELEASE/.venv/bin/python -P tests/public_results.py > COMMIT-results.json
 

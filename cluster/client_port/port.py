@@ -825,8 +825,8 @@ class ClientConnection(TcpConnection):
                 Refusal.NOT_YET,
                 f"event {self.hello.from_event_seq - 1} {NOT_YET}, the last one is "
                 f"{last_event_seq}: the client is ahead of this exchange. The nodes have lost "
-                "their log, or the client was left out of a reset (docs/operate/runbooks.md, "
-                "The voters have another history)",
+                "their log, or the client was left out of a reset "
+                "(docs/operate/runbooks-outages.md, The voters have another history)",
             )
             return
         host, position = self._host, self.hello.from_event_seq - 1

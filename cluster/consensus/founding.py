@@ -145,7 +145,9 @@ class Founding:
     def _remedy(self, holders: Collection[int]) -> str:
         sites = {each.id: each.site for each in self._members.current.nodes}
         own_site = sites.get(self._settings.node_id, "")
-        way = "`exchange recovery rescue` (docs/operate/runbooks.md, Quorum lost permanently)"
+        way = (
+            "`exchange recovery rescue` (docs/operate/runbooks-outages.md, Quorum lost permanently)"
+        )
         if others := {sites.get(node, "") for node in holders} - {"", own_site}:
             way = f"`exchange site promote` at site {min(others)}"
         elif self._settings.sites:

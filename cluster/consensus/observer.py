@@ -293,7 +293,7 @@ class Observer:
             return
         advice = (
             "Nothing shows a restore or a rescue, so keep this folder: it may be the only copy of "
-            "the exchange. See docs/operate/runbooks.md, The voters have another history"
+            "the exchange. See docs/operate/runbooks-outages.md, The voters have another history"
         )
         if term - (own or 0) >= TERM_STEP:
             advice = (

@@ -57,7 +57,7 @@ from replicated_exchange.cluster.storage.synced_end import SyncedEnd, end_of, wr
 
 REPORTS: Final = "reports"
 """The part for wrong events that have left the node. Only an operator ends its note."""
-_RUNBOOK: Final = "'State hashes differ' in docs/operate/runbooks.md"
+_RUNBOOK: Final = "'State hashes differ' in docs/operate/runbooks-nodes.md"
 
 logger = system.logger(__name__)
 

@@ -36,7 +36,7 @@ MESSAGES: Final = ("clock_request", "clock")
 """Messages between nodes that belong here."""
 LONG_STOP_NS: Final = 4 * 86_400 * 10**9
 """More than a long weekend."""
-_RUNBOOK: Final = '"A clock is wrong" in docs/operate/runbooks.md'
+_RUNBOOK: Final = '"A clock is wrong" in docs/operate/runbooks-nodes.md'
 _ASK_EVERY_NS: Final = 250_000_000
 _IDLE_ASK_EVERY_NS: Final = 1_000_000_000
 _SLOWER: Final = 20

@@ -1,4 +1,4 @@
-"""Time stamps of sampled commands, taken in clients and nodes (docs/operate/monitor.md).
+"""Time stamps of sampled commands, taken in clients and nodes (docs/operate/tracing.md).
 
 Every process selects the same commands from the client's incarnation and the command's number,
 which travel with each frame already. The loop only reads a clock and appends to a bounded ring.

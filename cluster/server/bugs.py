@@ -19,7 +19,7 @@ from replicated_exchange.cluster.server.limited_log import LimitedLog
 
 MARK: Final = "internal error ("
 """The start of each sentence about a bug, in a log or in a status."""
-RUNBOOK: Final = "docs/operate/runbooks.md, A process reports an internal error"
+RUNBOOK: Final = "docs/operate/runbooks-gateways.md, A process reports an internal error"
 COUNT_METRIC: Final = "exchange_internal_errors_total"
 TIME_METRIC: Final = "exchange_internal_error_timestamp_seconds"
 

@@ -65,7 +65,7 @@ class UnloadableSnapshot(SnapshotError):
     def __init__(self, path: Path, what: str) -> None:
         super().__init__(
             f"{path} does not load: {what}. Keep this file, and follow 'A snapshot does not load' "
-            "in docs/operate/runbooks.md"
+            "in docs/operate/runbooks-nodes.md"
         )
 
 

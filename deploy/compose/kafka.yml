@@ -1,7 +1,7 @@
 # The profile `kafka` of docker-compose.yml.
 
 services:
-  kafka:  # one broker for trials (docs/connect/events.md), for [kafka] brokers = ["kafka:19092"]
+  kafka:  # one broker for trials (docs/connect/kafka.md), for [kafka] brokers = ["kafka:19092"]
     image: apache/kafka:4.1.2
     restart: unless-stopped
     networks: [exchange]

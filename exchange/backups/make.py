@@ -895,7 +895,7 @@ async def _take_snapshot(config: Config, node_id: int) -> int:
     if len({each for each in hashes.values() if each is not None}) > 1:
         raise BackupError(
             "the nodes have different states (`exchange cluster hash`): see 'State hashes "
-            "differ' in docs/operate/runbooks.md"
+            "differ' in docs/operate/runbooks-nodes.md"
         )
     status = functools.partial(nodes.status, node_id, _LATE_ANSWER_S)
     wanted = (await status())["applied_index"]

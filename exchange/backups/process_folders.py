@@ -69,7 +69,7 @@ _NO_LEDGER: Final = (
     "WARNING: this backup has NO LEDGER and no store. The post-trade process continues with the "
     "store that it finds. Without one it knows only the events of the backup and of the archive, "
     "and lacks all earlier trades, fails, penalties and loans: see 'The ledger lacks events' in "
-    "docs/operate/runbooks.md"
+    "docs/operate/runbooks-records.md"
 )
 
 

@@ -1,4 +1,4 @@
-"""Which column of a CSV file has which key. See docs/operate/own-market.md.
+"""Which column of a CSV file has which key. See docs/reference/csv-files.md.
 
 A heading names a key by the key itself, by a usual word for it, or because the user has said so.
 All other columns are skipped, except one that looks like a misspelled key: skipping it would give

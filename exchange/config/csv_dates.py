@@ -1,4 +1,4 @@
-"""Dates as banks and spreadsheets write them. See docs/operate/own-market.md."""
+"""Dates as banks and spreadsheets write them. See docs/reference/csv-files.md."""
 
 from __future__ import annotations
 

@@ -1,5 +1,5 @@
 """Lists out of a CSV file, as spreadsheets and data vendors write it. See
-docs/operate/own-market.md.
+docs/reference/csv-files.md.
 
 The columns are the keys of a section, in any order; an empty cell is the key's default. This module
 finds the delimiter, the header and the rows. csv_columns.py reads the headings, and csv_numbers.py

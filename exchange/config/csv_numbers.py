@@ -1,4 +1,4 @@
-"""Numbers as spreadsheets write them. See docs/operate/own-market.md.
+"""Numbers as spreadsheets write them. See docs/reference/csv-files.md.
 
 `1,234` is 1234 in one country and 1.234 in another. The cell alone cannot decide that, so
 `Notation` decides once for the file, from all its numbers and from the types of their columns.

@@ -39,7 +39,7 @@ _PUSH_SERVICES = (
 
 @dataclass(frozen=True)
 class Notifications(NotificationSettings):
-    """[Notifications](../connect/notifications.md) by webhook, mail and Web Push. They are off
+    """[Notifications](../operate/notifications.md) by webhook, mail and Web Push. They are off
     until `webhook_hosts` or `mail_server` is set."""
 
     webhook_hosts: Annotated[tuple[str, ...], _HOSTS] = ()
@@ -47,7 +47,7 @@ class Notifications(NotificationSettings):
     unless it has another port or starts with http://."""
     push_contact: Annotated[str, _SENDER] = ""
     """The operator's mail address, to which push services may report problems. It turns on
-    [Web Push](../connect/notifications.md#web-push) to the services in `webhook_hosts`."""
+    [Web Push](../operate/notifications.md#web-push) to the services in `webhook_hosts`."""
     mail_from: Annotated[str, _SENDER] = ""
     """The sender's address of all mail."""
 

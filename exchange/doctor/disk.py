@@ -140,7 +140,7 @@ def _encryption(machine: Machine) -> Check:
         return Check(name, True, found)
     if config.require_encryption:
         return Check(name, False, found, f"{storage.remedy(plain)}.")
-    task = "Encrypt these folders before they hold real data: see docs/operate/security.md"
+    task = "Encrypt these folders before they hold real data: see docs/operate/encryption.md"
     return Check(name, True, f"{found}. {task}", warns=True)
 
 

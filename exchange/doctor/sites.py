@@ -79,8 +79,8 @@ def records(waiting: PostTradeStatus | None) -> Check:
         return skipped(name, "this file has no post-trade process that waits for its site")
     lines = post_trade_lines(waiting)
     remedy = (
-        "Fix that before a promotion: see 'Records at the waiting site' in "
-        "docs/operate/disaster-recovery.md."
+        "Fix that before a promotion: see 'Records at the standby site' in "
+        "docs/operate/second-site.md."
     )
     faults = [Fault(each.sentence, remedy) for each in lines if isinstance(each, WarningLine)]
     return of_faults(name, faults, lines[0] if lines else "this site keeps no records of its own")
@@ -101,7 +101,8 @@ def _sites(machine: Machine, statuses: Statuses) -> Iterator[Fault]:
     for name in names if len(names) > 1 else ():
         nodes = joined(node for node, status in statuses.items() if status["active_site"] == name)
         remedy = (
-            "See 'No site or both sites serve' in docs/operate/runbooks.md, and keep all folders."
+            "See 'No site or both sites serve' in docs/operate/runbooks-sites.md, and keep all "
+            "folders."
         )
         yield Fault(f"site {name} is active for node {nodes}", remedy)
     if cut_off := [

@@ -161,7 +161,7 @@ class Storage:
             for each in self._declared
             if not self._volume(each)
         ]
-        sentences.append("Data must lie on dm-crypt or fscrypt: see docs/operate/security.md")
+        sentences.append("Data must lie on dm-crypt or fscrypt: see docs/operate/encryption.md")
         if self._archive in plain:
             sentences.append(
                 "Move the archive to such a folder beside the data folder and set archive.folder, "

@@ -1,4 +1,4 @@
-"""Finds and erases the data of a person in the files of a data folder (docs/records/kyc.md).
+"""Finds and erases the data of a person in a data folder (docs/records/personal-data.md).
 
 Backups never change, so each erasure leaves a mark that no backup has. A restore repeats the marks
 on the files that it creates. A mark has the names of accounts, users and codes, and no identity.

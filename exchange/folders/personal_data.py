@@ -1,4 +1,4 @@
-"""The personal data of the owners of accounts, outside the log (docs/records/kyc.md).
+"""The personal data of the owners of accounts, outside the log (docs/records/personal-data.md).
 
 Each account has a record, encrypted with a key of its own. The data folder and each mirror hold
 both. Backups get only the records, so the destruction of a key also erases the record in every

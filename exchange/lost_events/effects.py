@@ -1,5 +1,5 @@
 """Lists the lost events that have had an effect outside the exchange, and how each is repeated. See
-"What was undone" in docs/operate/backup.md.
+"What was undone" in docs/reference/recovery.md.
 
 The numbers of events rise with time over all histories of an exchange (cluster/gaps.py). So the
 events of several lost histories and of the present one can be read as one sequence.

@@ -1,5 +1,5 @@
-"""Finds the lost payments and fills at other venues. See "Nothing is booked twice" in
-docs/operate/backup.md.
+"""Finds the lost payments and fills at other venues. See "The sign-off is idempotent" in
+docs/reference/recovery.md.
 
 A payment can be lost more than once: a confirmation books it again, and a second restore loses that
 booking too. The list has each payment once, under the event of its first booking.

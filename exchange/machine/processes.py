@@ -106,7 +106,7 @@ def writing_to(path: Path) -> Iterator[None]:
     except OSError as error:
         problem = f"{path} cannot be written ({error.strerror})"
         if error.errno in (errno.ENOSPC, errno.EDQUOT):
-            remedy = 'Make room: see "A disk is full" in docs/operate/runbooks.md'
+            remedy = 'Make room: see "A disk is full" in docs/operate/runbooks-nodes.md'
             raise ConfigError("data_dir", f"{problem}. {remedy}") from error
         if errno.errorcode.get(error.errno or 0) == "ENOKEY":  # only Linux has it
             remedy = "The folder is encrypted and locked: run `fscrypt unlock` on it"

@@ -1,5 +1,5 @@
 """Reads the statement of a custodian or a bank from a CSV file. See
-docs/records/statements.md."""
+docs/records/reconciliation.md."""
 
 from __future__ import annotations
 

@@ -1,5 +1,5 @@
 """Reads the lines of a custodian's tables: their names, numbers and signs. Lines of sums and of
-pending activity are left out. See docs/records/statements.md."""
+pending activity are left out. See docs/records/reconciliation.md."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Finds the tables in the download of a custodian or a bank. See docs/records/statements.md.
+"""Finds the tables in the download of a custodian or a bank. See docs/records/reconciliation.md.
 
 A download may have titles, page headers, footers and several tables. This module says which lines
 belong to which table, which columns it has, and whether it lists balances or movements.

@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 LATE_S: Final = 60.0
 """As for the alert ExchangeReaderLags."""
 _TIMEOUT_S: Final = 1.0
-_RUNBOOK: Final = "see 'A reader is stopped or behind' in docs/operate/runbooks.md"
+_RUNBOOK: Final = "see 'A reader is stopped or behind' in docs/operate/runbooks-records.md"
 
 
 class Lag(TypedDict):

@@ -1,4 +1,4 @@
-"""Files of daily closing prices, as data vendors offer them. See docs/rules/margin.md."""
+"""Files of daily closing prices, as data vendors offer them. See docs/rules/value-at-risk.md."""
 
 from __future__ import annotations
 

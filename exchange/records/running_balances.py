@@ -1,4 +1,4 @@
-"""Finds the balance of a date in a bank's list of movements. See docs/records/statements.md.
+"""Finds the balance of a date in a bank's list of movements. See docs/records/reconciliation.md.
 
 Banks list the newest or the oldest movement first, and write the day or the month first. Each
 reading is tried, and all that fit the file must give the same balance.

@@ -160,7 +160,7 @@ class Steps:
             raise RollStopped(
                 f"this program can join only an exchange under rules {SHARED_RULES_VERSION} or "
                 "later: finish the upgrade to the release before it, or see "
-                "docs/operate/runbooks.md, Upgrade"
+                "docs/operate/runbooks-nodes.md, Upgrade"
             )
         return rules
 

@@ -23,7 +23,7 @@ from replicated_exchange.exchange.data_files import ARCHIVE_NOTES
 REMEDY: Final = (
     "Replace the damaged files with those of a second copy of the archive, and repeat the check. "
     "Without a copy, make a backup at once. See 'The archive is damaged' in "
-    "docs/operate/runbooks.md"
+    "docs/operate/runbooks-records.md"
 )
 CHAIN: Final = "archive"
 SIGNATURES: Final = "archive-signatures"

@@ -1,6 +1,6 @@
 """Compares the delays from the socket to the log among gateways and members. Pure.
 
-docs/operate/monitor.md explains the figures and the marks.
+docs/operate/tracing.md explains the figures and the marks.
 """
 
 from __future__ import annotations

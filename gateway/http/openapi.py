@@ -25,7 +25,8 @@ _TAGS: Final = {
     "kyc": "KYC provider",
     "notifications": "Notifications",
     **dict.fromkeys(("login", "logout", "me", "password", "oauth2"), "Authentication"),
-    **dict.fromkeys(("second-factor", "passkeys"), "Authentication"),
+    **dict.fromkeys(("second-factor", "passkeys", "keys"), "Authentication"),
+    **dict.fromkeys(("signup", "password-reset", "customer"), "Sign-up"),
 }
 """The section of the reference, by the first part of a path after its version."""
 _SECURITY: Final[list[dict[str, list[str]]]] = [

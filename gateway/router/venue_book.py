@@ -1,7 +1,7 @@
 """The book of one instrument at a venue, from the entries of FIX refreshes (W and X). Pure.
 
 An entry is identified by its ID, or else by its position, or else by its price. A venue that gives
-only its best prices needs none of these. docs/rules/routing.md has the forms.
+only its best prices needs none of these. docs/reference/venues.md has the forms.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The faults that web accounts meet on a test exchange (docs/use/fix-engine.md). No other
+"""The faults that web accounts meet on a test exchange (docs/use/fault-injection.md). No other
 exchange has this part.
 
 Every web gateway gets each FaultOrdered, and counts its own requests. A fill or cancel of an open

@@ -13,7 +13,7 @@ from typing import Any
 from replicated_exchange import native
 
 Facts = dict[str, Any]
-"""The result of a measurement: the JSON of docs/internals/performance.md."""
+"""The result of a measurement: the JSON of docs/internals/benchmarks.md."""
 
 NS_PER_US = 1_000
 NS_PER_MS = 1_000_000

@@ -1,1 +1,1 @@
-"""Months of a market whose members never cheat. See docs/internals/testing.md."""
+"""Months of a market whose members never cheat. See docs/internals/simulation-testing.md."""

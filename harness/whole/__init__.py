@@ -1,1 +1,1 @@
-"""The simulation of the whole exchange (docs/internals/testing.md)."""
+"""The simulation of the whole exchange (docs/internals/simulation-testing.md)."""

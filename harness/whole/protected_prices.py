@@ -1,4 +1,4 @@
-"""Judges each trade by the prices of other venues (docs/rules/routing.md).
+"""Judges each trade by the prices of other venues (docs/rules/order-protection.md).
 
 It knows the router's reports and the events, and imports none of the rules.
 """
@@ -34,7 +34,7 @@ def _sign(side: int) -> int:
 
 class PricesAfterActions:
     """Passes reports on without the prices from before a corporate action
-    (docs/rules/routing.md). The mark at the action stands for the last price."""
+    (docs/rules/order-protection.md). The mark at the action stands for the last price."""
 
     def __init__(self, report: Callable[[Any, int], None]) -> None:
         self._report = report

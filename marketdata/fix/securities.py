@@ -1,6 +1,6 @@
 """The bodies of SecurityStatus(f), SecurityList(y) and SecurityDefinition(d). Pure.
 
-The fields and codes are those of order sessions (docs/connect/fix.md).
+The fields and codes are those of order sessions (docs/reference/fix-rules-of-engagement.md).
 """
 
 from __future__ import annotations

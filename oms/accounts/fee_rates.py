@@ -1,5 +1,5 @@
 """Fee schedules: rates by tier and liquidity, the fee of one execution, and the check that no trade
-costs the exchange money. See docs/rules/accounts.md."""
+costs the exchange money. See docs/rules/fees.md."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The share of a limit that one partition may use. See docs/operate/partitions.md."""
+"""The share of a limit that one partition may use. See docs/reference/partition-rules.md."""
 
 from __future__ import annotations
 

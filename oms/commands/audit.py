@@ -1,4 +1,4 @@
-"""The command that starts a Merkle tree over the events (docs/records/archive.md)."""
+"""The command that starts a Merkle tree over the events (docs/records/proofs.md)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Commands that provoke faults on a test exchange (docs/use/fix-engine.md)."""
+"""Commands that provoke faults on a test exchange (docs/use/fault-injection.md)."""
 
 from __future__ import annotations
 

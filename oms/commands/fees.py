@@ -1,4 +1,4 @@
-"""Commands for fee schedules (docs/rules/accounts.md)."""
+"""Commands for fee schedules (docs/rules/fees.md)."""
 
 from __future__ import annotations
 

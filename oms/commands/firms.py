@@ -1,4 +1,4 @@
-"""Commands of a firm's risk users, and for the members of firms (docs/rules/accounts.md)."""
+"""Commands of a firm's risk users, and for the members of firms (docs/rules/risk-limits.md)."""
 
 from __future__ import annotations
 

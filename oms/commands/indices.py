@@ -1,4 +1,4 @@
-"""Commands that add, change and remove indices (docs/rules/corporate-actions.md)."""
+"""Commands that add, change and remove indices (docs/rules/indices.md)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Commands for a bracket, an OCO or an OTO as a whole (docs/rules/orders.md)."""
+"""Commands for a bracket, an OCO or an OTO as a whole (docs/rules/linked-orders.md)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The command that gives instruments a midpoint book (docs/rules/orders.md)."""
+"""The command that gives instruments a midpoint book (docs/rules/midpoint-book.md)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Events about a bracket, an OCO or an OTO (docs/rules/orders.md)."""
+"""Events about a bracket, an OCO or an OTO (docs/rules/linked-orders.md)."""
 
 from __future__ import annotations
 

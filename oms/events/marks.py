@@ -1,4 +1,4 @@
-"""The events about marks, closing prices and credit values. See docs/rules/trading-day.md."""
+"""The events about marks, closing prices and credit values. See docs/rules/marks.md."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The event about the midpoint book of an instrument (docs/rules/orders.md)."""
+"""The event about the midpoint book of an instrument (docs/rules/midpoint-book.md)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The leader's command that starts a Merkle tree over the events (docs/records/archive.md)."""
+"""The leader's command that starts a Merkle tree over the events (docs/records/proofs.md)."""
 
 from __future__ import annotations
 

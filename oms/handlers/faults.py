@@ -1,5 +1,5 @@
 """Fills and cancels that an operator provokes on a test exchange. See
-docs/use/fix-engine.md.
+docs/use/fault-injection.md.
 
 A fill is an ordinary order of the test counterparty, with all checks and in price-time priority. It
 is entered only if it will trade with the chosen order and with no other. An exchange without the

@@ -215,7 +215,7 @@ def load_reference_data(state: ExchangeState, command: LoadReferenceData) -> lis
     assert not problems, (
         f"reference data in the log is wrong: {'; '.join(problems)}. It is the first log entry, "
         "so nothing has traded. Stop all processes, correct the configuration, move the "
-        "folders node-* and gateway-* out of data_dir, and restart (docs/operate/runbooks.md, "
+        "folders node-* and gateway-* out of data_dir, and restart (docs/operate/restore.md, "
         "Reset the exchange)"
     )
     state.is_loaded = True

@@ -1,4 +1,5 @@
-"""The further accounts for which a session trades (docs/connect/fix.md, "Several accounts").
+"""The further accounts for which a session trades. See "Several accounts" in
+docs/reference/fix-rules-of-engagement.md.
 
 A session has a mandate for exactly those accounts of its own firm that its list covers. So a firm's
 statuses, self-trade groups and drop copies cover whole sessions.

@@ -1,7 +1,7 @@
 """The approval of operator commands by a second operator, if the exchange requires it.
 
 A command takes effect at once if its declaration lets it pass alone. Every other command is kept as
-a proposal until another person approves it. See docs/records/audit.md.
+a proposal until another person approves it. See docs/records/four-eyes.md.
 """
 
 from __future__ import annotations

@@ -1,5 +1,5 @@
 """The operator commands that add, change and remove indices. See
-docs/rules/corporate-actions.md."""
+docs/rules/indices.md."""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
 """The cancels that a loss of history requires: those of a lost kill switch or emergency close, and
 those for a trader who has lost a login or key. BookAgain makes them without a status, which only
-two operators might lift. See docs/operate/backup.md."""
+two operators might lift. See docs/reference/recovery.md."""
 
 from __future__ import annotations
 

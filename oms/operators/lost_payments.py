@@ -1,4 +1,4 @@
-"""The command that books the payments of a lost history again. See docs/operate/backup.md.
+"""The command that books the payments of a lost history again. See docs/reference/recovery.md.
 
 The bank has carried them out, so no check of a payout applies. Each is booked once: the state keeps
 it among the references of payments, and its note names the lost booking for the next restore.

@@ -1,4 +1,4 @@
-"""The operator commands about marks and credit values. See docs/rules/trading-day.md."""
+"""The operator commands about marks and credit values. See docs/rules/marks.md."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The command that books a payment which only the bank still knows. See docs/operate/backup.md.
+"""The command that books a payment which only the bank still knows. See docs/reference/recovery.md.
 
 The booking has the reference of the ordinary command. So that command, this one and the
 confirmation of the loss each find the payment booked, whichever of them comes first.

@@ -1,1 +1,1 @@
-"""The rules between the partitions of an exchange. See docs/operate/partitions.md."""
+"""The rules between the partitions of an exchange. See docs/internals/partitions.md."""

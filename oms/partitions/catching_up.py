@@ -4,7 +4,7 @@ Meanwhile its clock stands still, and a cancel gives no other order a turn. New 
 and are then rejected. Halts and their cancels take effect as they arrive. An opening and the end of
 a day make auctions trade, so they wait until all halts are known.
 The instruments keep their states, because a halt would end delayed orders and need a reopening.
-See docs/operate/partitions.md, "Messages".
+See docs/internals/partitions.md, "Messages".
 """
 
 from __future__ import annotations

@@ -107,7 +107,7 @@ def payout_warnings(state: ExchangeState, now_ns: int) -> list[str]:
         return []
     return [
         f"payouts of proceeds wait for the ledger, which has not confirmed event {awaited_seq}: "
-        "see 'Payouts wait for the ledger' in docs/operate/runbooks.md"
+        "see 'Payouts wait for the ledger' in docs/operate/runbooks-records.md"
     ]
 
 

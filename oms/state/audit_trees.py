@@ -1,4 +1,4 @@
-"""Where the Merkle trees over the events start, and their salts (docs/records/archive.md). No rule
+"""Where the Merkle trees over the events start, and their salts (docs/records/proofs.md). No rule
 reads them: they are in the state so that all nodes build the same trees."""
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Indices: their members, their divisors, and the recent steps that a bust may have to correct.
 
 A weight is shares times free float in bps. A value is a sum of prices times weights, so it counts
-in 1/100,000,000. Levels count in 1/10,000, like prices. See docs/rules/corporate-actions.md.
+in 1/100,000,000. Levels count in 1/10,000, like prices. See docs/rules/indices.md.
 """
 
 from __future__ import annotations

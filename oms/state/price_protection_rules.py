@@ -1,6 +1,6 @@
 """The configured rules that protect against runaway prices.
 
-See docs/rules/trading-day.md, "Circuit breakers and volatility halts". Times are in ns, and
+See docs/rules/price-bands.md, "Circuit breakers and volatility halts". Times are in ns, and
 distances in 1/100 of a percent (bps). The defaults follow the United States' Plan to Address
 Extraordinary Market Volatility (limit-up-limit-down) and its market-wide circuit breakers.
 """

@@ -2,7 +2,7 @@
 
 An accepted order is tied to its position, which then holds the order's possible cost. Only
 increases are checked, so an account above a limit can always reduce. See
-docs/rules/accounts.md.
+docs/rules/risk-limits.md.
 """
 
 from __future__ import annotations

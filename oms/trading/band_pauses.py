@@ -1,4 +1,4 @@
-"""When the price band gives way. See docs/rules/trading-day.md, "Price bands".
+"""When the price band gives way. See docs/rules/price-bands.md.
 
 One order beyond the band may be a slip. A repeated limit order is interest: it rests if it crosses
 nothing, and starts a public call if it crosses the order of another account.

@@ -1,4 +1,4 @@
-"""The price band follows a narrow quote that stands. See docs/rules/trading-day.md, "Price bands".
+"""The price band follows a narrow quote that stands. See docs/rules/price-bands.md.
 
 Only ticks of the clock look at the quotes, so this costs orders nothing.
 """

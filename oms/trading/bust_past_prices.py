@@ -1,5 +1,5 @@
 """The prices that a busted trade has left behind: the closes, the prices at the start of market
-hours, and the mark. See docs/rules/trading-day.md, "Marks after a bust"."""
+hours, and the mark. See docs/rules/marks.md, "Marks after a bust"."""
 
 from __future__ import annotations
 

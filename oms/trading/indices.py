@@ -1,4 +1,4 @@
-"""Levels of indices, and the steps that keep them continuous. See docs/rules/corporate-actions.md.
+"""Levels of indices, and the steps that keep them continuous. See docs/rules/indices.md.
 
 No level is stored. It follows from the members' prices, so a trade costs an index nothing.
 """

@@ -1,5 +1,5 @@
 """The rule for lost history: the old state causes nothing that cannot be taken back, until an
-operator has confirmed the loss. See docs/operate/backup.md.
+operator has confirmed the loss. See docs/reference/recovery.md.
 
 This halt is separate from those of operators (`Listing.held`), so neither ends the other. Each
 change of a trading state obeys it (oms.trading.phases), and payouts, settlement and liquidations

@@ -1,5 +1,5 @@
 """The bids and offers that hold a mark back, and that move it once they have stood. See
-docs/rules/trading-day.md.
+docs/rules/marks.md.
 
 Each tick of the clock looks at the books, so this costs orders nothing.
 """

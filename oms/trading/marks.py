@@ -1,5 +1,5 @@
 """How trades move the mark, and the closing price that follows from it. See
-docs/rules/trading-day.md.
+docs/rules/marks.md.
 
 A member can trade with itself at any price for nothing, and with a partner for very little. Such
 trades set the last price and the band like all others, but must not create equity. The quotes that

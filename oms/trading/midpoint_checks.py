@@ -1,5 +1,5 @@
 """Which orders the midpoint book takes. Its trades are in oms/trading/special/midpoint.py.
-See docs/rules/orders.md, "The midpoint book"."""
+See docs/rules/midpoint-book.md."""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
 """Clock-driven price protection: moving bands, trading pauses and circuit breakers.
 
-See docs/rules/trading-day.md, "Circuit breakers and volatility halts". Only ClockTick starts
+See docs/rules/price-bands.md, "Circuit breakers and volatility halts". Only ClockTick starts
 `WATCH`. A price that moves too far needs an immediate reaction, so the trade itself detects it
 (oms/trading/special/sweeps.py).
 """

@@ -1,6 +1,6 @@
 """What an instrument does when the protected prices move away from it: the band follows them, they
 trigger stop-losses, and displayed orders that may route go to them. See
-docs/rules/routing.md.
+docs/rules/order-protection.md.
 
 Only ticks and the reports of venues start this, so orders cost nothing more, and the compiled core
 needs no rule of its own. A trade at a new price centers the band on itself as always.

@@ -1,7 +1,7 @@
 """The protection of other venues' prices: which prices count, how far an order may trade in its
 turn, and which resting orders must leave the book first.
 
-SpecialTrading calls these functions. See docs/rules/routing.md.
+SpecialTrading calls these functions. See docs/rules/order-protection.md.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""A triggered stop-loss that cannot trade now. See docs/rules/orders.md.
+"""A triggered stop-loss that cannot trade now. See docs/rules/linked-orders.md.
 
 It waits among the collected orders of its instrument, also in continuous trading. So it takes part
 in the next auction, and outlasts halts and nights. SpecialTrading gives it its turns.

@@ -1,2 +1,2 @@
 """A Merkle tree over the events, checkpoints that the nodes sign, and proofs
-(docs/records/archive.md)."""
+(docs/records/proofs.md)."""

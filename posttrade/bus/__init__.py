@@ -1,1 +1,1 @@
-"""The bridge to Apache Kafka (docs/connect/events.md)."""
+"""The bridge to Apache Kafka (docs/connect/kafka.md)."""

@@ -147,7 +147,7 @@ class Bridge(Consumer):
             raise Unavailable(
                 f"the last record of {prefix}.position {error}: upgrade this process, or else "
                 "delete that topic, which loses nothing but the position "
-                "(docs/connect/events.md, Lost position)"
+                "(docs/connect/kafka.md, Lost position)"
             ) from None
         self._check_exchange(stored.exchange_id, history)
         is_displaced = self._has_written and stored.bridge != self._id

@@ -49,7 +49,7 @@ _VARYING: Final = re.compile(r" \(after \d+ms in state (\(s\)|[^)])*\)|, \d+ ide
 _AWAY: Final = "check the brokers, kafka.brokers and kafka.tls"
 _ADVICE: Final = {
     "AUTHENTICATION": "check kafka.sasl, kafka.user and kafka.password_file",
-    "AUTHORIZATION": "give the bridge's user the rights that docs/connect/events.md lists",
+    "AUTHORIZATION": "give the bridge's user the rights that docs/connect/kafka.md lists",
     "SSL": "check kafka.authority and the names in the brokers' certificates",
     "REPLICATION_FACTOR": "start more brokers, or lower kafka.replication_factor",
     "FENCED": "another bridge has started, or the transaction took too long",

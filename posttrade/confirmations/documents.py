@@ -1,4 +1,4 @@
-"""A daily or monthly statement as HTML and as CSV. See docs/records/statements.md.
+"""A daily or monthly statement as HTML and as CSV. See docs/reference/statement-format.md.
 
 A statement is its head and then its rows. A row is a dict with its `section` and some of the
 COLUMNS. Both formats are written as the rows arrive, so memory does not grow with their number.

@@ -1,1 +1,1 @@
-"""Exposure and historical value at risk. See docs/rules/margin.md."""
+"""Exposure and historical value at risk. See docs/rules/value-at-risk.md."""

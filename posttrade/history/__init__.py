@@ -1,2 +1,2 @@
 """The public market data of past days: files, and pages of trades and quotes
-(docs/connect/market-data.md)."""
+(docs/connect/historical-data.md)."""

@@ -53,5 +53,5 @@ def sentence(gap: int) -> str:
     return (
         f"the ledger lacks events up to {gap}, and with them the fails, loans and penalties of "
         "that time. The nodes continue to withhold all cash and shares that they hold back for "
-        "fails and loans: see 'The ledger lacks events' in docs/operate/runbooks.md"
+        "fails and loans: see 'The ledger lacks events' in docs/operate/runbooks-records.md"
     )

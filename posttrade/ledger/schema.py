@@ -1,4 +1,4 @@
-"""The tables of the ledger in the store's database. See docs/rules/clearing.md.
+"""The tables of the ledger in the store's database. See docs/reference/ledger.md.
 
 Transfers lie in *pages*, and within a page in the order of the accounts. So the writer appends to
 one small part of the table, and a reader finds an account with one step for each page.

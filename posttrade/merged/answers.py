@@ -1,4 +1,4 @@
-"""The answers of all partitions' stores as one. See docs/operate/partitions.md, "Records".
+"""The answers of all partitions' stores as one (docs/reference/partition-interfaces.md).
 
 A merged answer has the form that one store gives. Lists are in the order of time, and are merged as
 they are read. An `event_seq` in a head is that of home.

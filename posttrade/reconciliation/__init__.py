@@ -1,1 +1,1 @@
-"""The comparison of the ledger with the records of others. See docs/records/statements.md."""
+"""The comparison of the ledger with the records of others. See docs/records/reconciliation.md."""

@@ -1,5 +1,5 @@
 """The questions of the reconciliation with custodians and banks. See
-docs/records/statements.md."""
+docs/records/reconciliation.md."""
 
 from __future__ import annotations
 

@@ -2,7 +2,7 @@
 
 At a close the exchange states the balances with their marks. Between two closes no event reports a
 mark, so it is estimated from the trades that are large enough to move it
-(docs/rules/trading-day.md).
+(docs/rules/marks.md).
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The risk report: positions and prices out of the store. See docs/rules/margin.md."""
+"""The risk report: positions and prices out of the store. See docs/rules/value-at-risk.md."""
 
 from __future__ import annotations
 

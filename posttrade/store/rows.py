@@ -1,5 +1,5 @@
 """The rows that mapping.py makes. The fields of each class are the columns of its table in
-schema.py, in their order. docs/records/store.md explains them.
+schema.py, in their order. docs/reference/sql-schema.md explains them.
 
 The compiled core makes the frequent rows too (native/src/records/order_rows.c).
 """

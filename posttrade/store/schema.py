@@ -1,5 +1,5 @@
 """The tables of the store, which are the same in SQLite and PostgreSQL. See
-docs/records/store.md. rows.py has the columns of the tables that the events fill.
+docs/reference/sql-schema.md. rows.py has the columns of the tables that the events fill.
 
 All numbers have 64 bits, and no column is NULL. Every row names the event that made it, so the
 rows of events that a restore has lost can be found again.

@@ -1,7 +1,7 @@
 """The parameters of the rules. All are whole numbers, and amounts are in units of the currency.
 
-docs/records/surveillance.md explains each of them. Checkpoints hold these tuples, so a new field
-goes to the end of its class.
+docs/reference/surveillance-rules.md explains each of them. Checkpoints hold these tuples, so a new
+field goes to the end of its class.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The other side of a backtest on bars, in one instrument (docs/use/backtest.md).
+"""The other side of a backtest on bars, in one instrument (docs/reference/fill-model.md).
 
 Others quote around a price that follows the bars. Their orders enter the exchange only while an
 order of the strategy can meet them, so a bar in which nothing can trade costs no command. The

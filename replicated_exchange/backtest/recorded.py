@@ -1,4 +1,4 @@
-"""Recorded order flow in the offline market, by the rules of docs/use/simulated-market.md."""
+"""Recorded order flow in the offline market, by the rules of docs/use/replay.md."""
 
 from __future__ import annotations
 

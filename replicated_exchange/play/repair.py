@@ -2,7 +2,7 @@
 
 A repair uses the present row, its line of the orderbook file and earlier rows, never a later one.
 It has the time of its row and goes before it, so the book shows no false best price in between.
-docs/use/simulated-market.md has the rules. Memory is O(orders in the book).
+docs/use/replay.md has the rules. Memory is O(orders in the book).
 """
 
 from __future__ import annotations

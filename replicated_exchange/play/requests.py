@@ -1,4 +1,4 @@
-"""Rows to requests: the rules of docs/use/simulated-market.md. Pure.
+"""Rows to requests: the rules of docs/use/replay.md. Pure.
 
 The requests depend on the rows alone, never on the answers of an exchange. So a file always gives
 the same requests, for a running exchange and for a state machine in the same process.

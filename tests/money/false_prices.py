@@ -1,4 +1,4 @@
-"""The search for free money with the real ledger (docs/internals/testing.md).
+"""The search for free money with the real ledger (docs/internals/simulation-testing.md).
 
     PYTHONPATH=. python tests/money/false_prices.py FIRST_SEED SEEDS
 

@@ -1,4 +1,4 @@
-"""The search for free money (docs/internals/testing.md).
+"""The search for free money (docs/internals/simulation-testing.md).
 
     PYTHONPATH=. python tests/money/free_money.py FIRST_SEED SEEDS
 

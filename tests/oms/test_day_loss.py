@@ -1,4 +1,4 @@
-"""The limit on the day's loss (docs/rules/accounts.md)."""
+"""The limit on the day's loss (docs/rules/risk-limits.md)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Fees and rebates (docs/rules/accounts.md), with the compiled core beside Python if there is
+"""Fees and rebates (docs/rules/fees.md), with the compiled core beside Python if there is
 one."""
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""What a firm's risk user can and cannot do (docs/rules/accounts.md)."""
+"""What a firm's risk user can and cannot do (docs/rules/risk-limits.md)."""
 
 from __future__ import annotations
 

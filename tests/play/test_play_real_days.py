@@ -1,6 +1,6 @@
 """Backtests of LOBSTER's samples against their orderbook files.
 
-With -s the tests print the figures of docs/use/simulated-market.md.
+With -s the tests print the figures of docs/use/replay.md.
 """
 
 from __future__ import annotations

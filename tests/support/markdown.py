@@ -24,8 +24,8 @@ def headings(page: Path) -> list[str]:
 
 
 def anchors(page: Path) -> set[str]:
-    """The anchors that GitHub gives to the headings of a page."""
-    found: set[str] = set()
+    """The anchors that GitHub gives to the headings of a page, and those that the page sets."""
+    found = set(re.findall(r'<a id="([\w-]+)">', prose(page)))
     for heading in headings(page):
         text = re.sub(r"\[([^]]*)\]\([^)]*\)", r"\1", heading)
         slug = re.sub(r"[^\w\- ]", "", text.lower()).replace(" ", "-")

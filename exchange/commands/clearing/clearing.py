@@ -395,7 +395,9 @@ def _check_ledger(config: Config, names: Sequence[str], quick: bool) -> int:
         say(f"the nodes have {known:,} accounts: each close compares all, and --account any one")
     report(facts | {"is_ok": is_ok, "warnings": reader.warnings}, *first_lines(lines), summary)
     if lines:
-        raise Failed("the ledger has differences: see docs/operate/runbooks.md, The ledger differs")
+        raise Failed(
+            "the ledger has differences: see docs/operate/runbooks-records.md, The ledger differs"
+        )
     if is_behind:
         raise Failed(
             "the ledger is not up to date, so the accounts were not compared: try again, "

@@ -207,7 +207,7 @@ def accept_gap(config: Config, yes: bool) -> None:
     The balances that the ledger has found after its gap then count as settled, and the nodes
     release the money and the shares that they withhold for earlier fails and loans. The command
     lists these first. With four-eyes approval, it waits for a second operator. Read "The ledger
-    lacks events" in docs/operate/runbooks.md.
+    lacks events" in docs/operate/runbooks-records.md.
     """
     from replicated_exchange.oms.operators.clearing import GAP_WAITS_SINCE
     from replicated_exchange.posttrade.ledger.fail_statements import releases, withheld

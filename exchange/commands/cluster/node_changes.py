@@ -61,7 +61,7 @@ def nodes() -> None:
 
     The log holds the nodes from the first change on: leave exchange.toml as it is. Gateways and
     tools learn the new addresses by themselves. With four-eyes approval, a change waits
-    for a second operator. See docs/operate/upgrade.md.
+    for a second operator. See docs/operate/resize.md.
     """
 
 
@@ -207,7 +207,7 @@ def _compare_states(config: Config, gone: Sequence[int]) -> None:
         raise Failed(
             "the nodes have different states, and a new node could copy the wrong one. Nothing was "
             "changed. Find the node that differs with `exchange cluster hash`, and stop it first: "
-            "see 'State hashes differ' in docs/operate/runbooks.md"
+            "see 'State hashes differ' in docs/operate/runbooks-nodes.md"
         )
 
 

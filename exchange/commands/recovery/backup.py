@@ -135,7 +135,7 @@ def backup(
     report(facts_of_each(config, facts), *lines[:-1], f"{lines[-1]}, {seconds:.1f} s")
     if damaged:
         remedy = (
-            "Everything else can be restored. See 'Rules for backups' in docs/operate/backup.md"
+            "Everything else can be restored. See 'Rules for backups' in docs/reference/recovery.md"
         )
         raise Failed(". ".join([*damaged, remedy]))
 
@@ -171,7 +171,7 @@ def reset(config: Config, for_restore: bool, yes: bool) -> None:
 
     Moves the folders of all processes on this machine, and the keys of logins, into a new folder
     below DATA/aside. An archive beside exchange.toml gets a new name. Nothing is deleted. Read
-    "Reset the exchange" in docs/operate/runbooks.md first.
+    "Reset the exchange" in docs/operate/restore.md first.
     """
     from replicated_exchange.exchange.backups.later_history import extent_of_reset
     from replicated_exchange.exchange.backups.manifest import BackupError

@@ -163,7 +163,7 @@ def confirm_restore(
     revocations, replaced passwords and KYC findings that any copy shows, asks, and repeats each of
     them once. Then the market reopens, and payouts, routers and the destinations of the post-trade
     process continue. For a loss that is confirmed already, --yes repeats nothing without --copy or
-    --repeat. See docs/operate/backup.md.
+    --repeat. See docs/operate/restore.md.
     """
     from replicated_exchange.exchange.commands.recovery import unreachable_orders
 

@@ -42,7 +42,8 @@ def quarantine(config: Config, resting: bool, undo: bool, force: bool, yes: bool
 
     Stop the nodes, and run it on each of their machines. It finds the command by replaying the log,
     shows what it would do, and asks. The nodes then reject that command and its repetitions, and
-    carry out all others. Read "A command stops all nodes" in docs/operate/runbooks.md first.
+    carry out all others. First read "A command stops all nodes" in
+    docs/operate/runbooks-outages.md.
     """
     from replicated_exchange.cluster.recovery.amendment import end_log_with
     from replicated_exchange.cluster.storage.segment import JournalError

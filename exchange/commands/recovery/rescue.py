@@ -54,7 +54,7 @@ def rescue(
 
     On several machines, `rescue DIR --as N` creates only node N from DIR, the folder of a stopped
     survivor, and leaves all else to you. Read "Quorum lost permanently" in
-    docs/operate/runbooks.md first.
+    docs/operate/runbooks-outages.md first.
     """
     from replicated_exchange.cluster.tools.rescue import RescueError
     from replicated_exchange.exchange.backups.manifest import BackupError

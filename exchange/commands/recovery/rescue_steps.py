@@ -120,8 +120,8 @@ def _check_exchange(config: Config, volumes: Volumes, step: ComposeStep | None) 
         raise Failed(
             "nothing was changed: this exchange has several machines, whose folders this command "
             "cannot see. Create each missing node on its own machine, with `exchange recovery "
-            "rescue DIR --as N` (docs/operate/runbooks.md, Quorum lost permanently). For Docker "
-            "Compose, run `deploy/recover rescue` on the host"
+            "rescue DIR --as N` (docs/operate/runbooks-outages.md, Quorum lost permanently). "
+            "For Docker Compose, run `deploy/recover rescue` on the host"
         )
     for each in volumes.all:
         check_no_unfinished_restore(each)

@@ -97,7 +97,7 @@ def restore_backup(
     halted, and nothing is paid out, until `exchange recovery confirm-restore`.
 
     A script needs --replace for that: with --yes alone, the command only fills an empty data
-    folder. See "Restore a backup" in docs/operate/runbooks.md.
+    folder. See docs/operate/restore.md.
 
     With --time or --at, the archived commands continue the backup up to that moment, and only what
     follows it is lost. `--time latest` is the end of the archive.

@@ -1,6 +1,6 @@
 """The part of confirm-restore that lets no order trade which its owner cannot cancel in the call.
 
-It concerns the partitions that a loss still halts. See docs/operate/backup.md.
+It concerns the partitions that a loss still halts. See docs/reference/recovery.md.
 """
 
 from __future__ import annotations

@@ -81,7 +81,7 @@ def risk() -> None:
     """Show and set limits of accounts and firms.
 
     They apply if exchange.toml has risk.enabled = true. `exchange risk set --help` lists them, and
-    docs/rules/accounts.md explains them.
+    docs/rules/risk-limits.md explains them.
     """
 
 

@@ -1,4 +1,4 @@
-"""AllocationInstruction(J) and AllocationInstructionAck(P). See docs/records/statements.md.
+"""AllocationInstruction(J) and AllocationInstructionAck(P). See docs/records/allocations.md.
 
 The gateway checks that an instruction agrees with itself. The state machine compares it with the
 orders, and recognises an AllocID(70) that it has seen before.

@@ -1,4 +1,4 @@
-"""The structure of a NewOrderList(E). See docs/rules/orders.md.
+"""The structure of a NewOrderList(E). See docs/reference/order-reports.md.
 
 The state machine checks that the orders fit together.
 """

@@ -1,4 +1,4 @@
-"""Allocations over `/v1` (docs/records/statements.md)."""
+"""Allocations over `/v1` (docs/records/allocations.md)."""
 
 from __future__ import annotations
 

@@ -1,5 +1,5 @@
 """The market data of past days over `/v1`: their list, and their files
-(docs/connect/market-data.md)."""
+(docs/connect/historical-data.md)."""
 
 from __future__ import annotations
 

@@ -47,7 +47,7 @@ def test_a_full_disk_is_no_mistake_of_the_configuration(tmp_path, monkeypatch, c
     done = CliRunner().invoke(cli, ["up", "--config", str(path)])
     assert _explain(done.exception) == 2
     assert (said := capsys.readouterr().err).startswith("exchange: data_dir: ")
-    assert said.endswith('see "A disk is full" in docs/operate/runbooks.md\n')
+    assert said.endswith('see "A disk is full" in docs/operate/runbooks-nodes.md\n')
 
 
 @pytest.mark.long

@@ -1,4 +1,4 @@
-"""Takeovers of every kind under load, and each invariant of docs/operate/spares.md taken out."""
+"""Takeovers of every kind under load, and each invariant of docs/internals/spares.md taken out."""
 
 import asyncio
 from functools import partial

@@ -174,7 +174,7 @@ PROMISED = {
     "orders_per_s", "acked", "lost", "duplicated", "hash_equal", "ack_us", "entry", "nodes",
     "durability", "clients", "symbols", "mix", "seconds", "cpu_s", "stages_us", "host",
 }  # fmt: skip
-"""Of every throughput run, by docs/internals/performance.md."""
+"""Of every throughput run, by docs/internals/benchmarks.md."""
 
 
 @pytest.mark.long

@@ -1,4 +1,4 @@
-"""Records logs with the digests of a release (docs/internals/testing.md).
+"""Records logs with the digests of a release (docs/internals/compatibility-tests.md).
 
     python tests/oms/recorded/record.py RELEASE_PYTHON [TEST ...]
 

@@ -1,4 +1,4 @@
-"""This program replays the logs of each release as it did (docs/internals/testing.md).
+"""This program replays the logs of each release as it did (docs/internals/compatibility-tests.md).
 
 When a replay differs, entries that a release wrote have another effect now: a restarted node would
 reach other balances, and nodes of two releases would drift apart on one log. Never record the log
