@@ -30,7 +30,8 @@ _PAGE: Final = """\
 
 This page says what the exchange does with each field of a NewOrderSingle(D), an
 OrderCancelReplaceRequest(G) and a NewOrderList(E). `make reference` generates it from the code.
-[FIX](../connect/fix.md#fields-that-describe-an-order) has examples, and the rules for custom tags.
+The [rules of engagement](fix-rules-of-engagement.md#fields-that-describe-an-order) have examples,
+and the rules for custom tags.
 
 * **Acted on:** the field decides how the order trades. A value that the exchange cannot follow is
   refused.

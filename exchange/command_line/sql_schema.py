@@ -71,7 +71,7 @@ _PAGE: Final = """\
 # SQL schema
 
 These are the tables of the [SQL store](../records/store.md). `make reference` generates this page
-from the code. The ledger has [tables of its own](../rules/clearing.md#sql) in the same database.
+from the code. The ledger has [tables of its own](ledger.md#sql) in the same database.
 
 * Every number is an integer of 64 bits, and prices and amounts are in 1/10,000. No column is NULL:
   an absent value is 0 or `''`. A text is cut after 500 characters.

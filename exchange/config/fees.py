@@ -62,7 +62,7 @@ _TIER: Final = Kind(
 
 @dataclass(frozen=True, slots=True)
 class FeeSection:
-    """The tiers of the [fee schedule](../rules/accounts.md#fees-and-rebates) with which a new
+    """The tiers of the [fee schedule](../rules/fees.md) with which a new
     exchange starts. On an existing exchange, `exchange fees set --from-file` applies them."""
 
     tier: Annotated[str, _TIER] = ""

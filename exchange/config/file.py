@@ -121,7 +121,7 @@ class Config:
     exchange."""
     require_encryption: bool = False
     """true: a process starts only if its folders lie on [encrypted
-    storage](../operate/security.md#encrypt-the-data-at-rest)."""
+    storage](../operate/encryption.md)."""
     encrypted_volumes: Annotated[tuple[Path, ...], keys.MOUNT_POINTS] = ()
     """Mount points of volumes whose encryption the kernel cannot see, such as the encrypted disks
     of a cloud. The exchange takes your word for them."""

@@ -32,7 +32,7 @@ _USER: Final = Kind(matching(r"[^\x00-\x1f]*"), "a name", '"exchange"')
 
 @dataclass(frozen=True, slots=True)
 class Kafka:
-    """The [bridge to Kafka](../connect/events.md#publish-to-kafka) in the post-trade process."""
+    """The [bridge to Kafka](../connect/kafka.md#publish-to-kafka) in the post-trade process."""
 
     brokers: Annotated[tuple[str, ...], _BROKERS] = ()
     """Bootstrap brokers of the Kafka cluster; []: no bridge. base_port is not added."""

@@ -90,8 +90,9 @@ class Login(LoginSettings):
     """`exchange users add` and `exchange users key` make API keys that expire after so many days;
     0: they do not expire."""
     passkeys: bool = False
-    """true: users can add [passkeys](../operate/users.md#passkeys), which log them in and count as
-    a second factor. They work at a page's `public_url`, or without one at localhost."""
+    """true: users can add [passkeys](../operate/authentication.md#passkeys), which log them in
+    and count as a second factor. They work at a page's `public_url`, or without one at
+    localhost."""
     authenticator_name: Annotated[str, _APP_NAME] = "Exchange"
     """The name of this exchange in authenticator apps, and for passkeys."""
     provider_issuer: Annotated[str, _ISSUER] = ""

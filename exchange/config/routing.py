@@ -137,7 +137,7 @@ class RoutingSection:
 
     protection: bool = False
     """true: no order trades here at a worse price than the best round lot of a venue, unless it is
-    an intermarket sweep. See [order protection](../rules/routing.md#order-protection)."""
+    an intermarket sweep. See [order protection](../rules/order-protection.md)."""
     round_lot: Annotated[int, Meta(ge=0, le=LARGEST_ROUND_LOT, examples=[100])] = 0
     """The fewest shares at one price of a venue that are protected, but at least the instrument's
     `lot_size`; 0: not chosen, which counts as 1."""

@@ -266,11 +266,11 @@ class Web(WebSettings):
     mail link to it. With https://, login cookies are marked Secure."""
     removed_gateways: Annotated[tuple[int, ...], keys.GATEWAY_NUMBERS] = ()
     """Numbers of the gateways of `addresses.web` that [no longer
-    run](../operate/capacity.md#add-and-remove-web-gateways). Their addresses stay in the list, so
+    run](../operate/web-scaling.md). Their addresses stay in the list, so
     that the later ones keep their numbers."""
     optional_gateways: Annotated[tuple[int, ...], keys.GATEWAY_NUMBERS] = ()
-    """Numbers of the gateways that [an autoscaler](../operate/capacity.md#scale-with-the-load)
-    starts and stops. Their absence is no fault."""
+    """Numbers of the gateways that [an autoscaler](../operate/web-scaling.md) starts and stops.
+    Their absence is no fault."""
     gateway_id: Annotated[str, Text(16, "web")] = "web"
     """Name under which the gateways connect to the nodes, followed by the number of each: web-1."""
     tls_certificate: Path | None = None
@@ -299,7 +299,7 @@ class Operations:
 
 @dataclass(frozen=True, slots=True)
 class PostTrade:
-    """The [post-trade process](../records/store.md#the-post-trade-process)."""
+    """The [post-trade process](../records/post-trade.md)."""
 
     client_id: Annotated[str, Text(20, "posttrade")] = "posttrade"
     """Name under which the process connects to the nodes."""
@@ -326,7 +326,7 @@ class Store:
 
 @dataclass(frozen=True, slots=True)
 class History:
-    """[Historical market data](../connect/market-data.md#download-historical-data), which the
+    """[Historical market data](../connect/historical-data.md#download-historical-data), which the
     post-trade process records."""
 
     enabled: bool = True
@@ -349,7 +349,7 @@ class Surveillance:
 
 @dataclass(frozen=True, slots=True)
 class Audit:
-    """[Proofs](../records/archive.md#proofs) of events."""
+    """[Proofs](../records/proofs.md) of events."""
 
     checkpoint_s: Annotated[int, Meta(ge=0, le=3_600)] = 60
     """How often each node signs a checkpoint over its new events; 0: the nodes sign nothing,
@@ -358,7 +358,7 @@ class Audit:
 
 @dataclass(frozen=True, slots=True)
 class Trace:
-    """[Traces](../operate/monitor.md#trace-a-slow-order) of sampled orders."""
+    """[Traces](../operate/tracing.md#trace-a-slow-order) of sampled orders."""
 
     one_in: Annotated[int, Meta(ge=0, le=1_000_000)] = 1_000
     """Each gateway traces its first 100 requests, and then one in this many; 0: none. All processes

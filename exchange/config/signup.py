@@ -64,7 +64,7 @@ def _limit_text(limit: Limit) -> str:
     count = {11: "eleven", 12: "twelve"}.get(following, following)
     return (
         f"{limit.signup_text} This key and the next {count} are its "
-        "[limits](../rules/accounts.md#risk-limits); 0: no limit."
+        "[limits](../rules/risk-limits.md#risk-limits); 0: no limit."
     )
 
 

@@ -40,7 +40,7 @@ class WebSettings:
     """WebSockets that one API key or login may have open at a gateway."""
     download_bytes_per_s: Annotated[int, Meta(ge=100_000, le=1_000_000_000)] = 20_000_000
     """Bytes that a gateway sends in a second for all [downloads of past
-    days](../connect/market-data.md#download-historical-data) together."""
+    days](../connect/historical-data.md#download-historical-data) together."""
     drain_s: Annotated[int, Meta(ge=0, le=20)] = 0
     """How long a gateway that is told to stop goes on serving while /readyz answers 503, so that a
     load balancer can notice it."""

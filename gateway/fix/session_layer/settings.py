@@ -49,8 +49,8 @@ class FixClientSettings:
     """DNS name that the client's certificate must have; "": any certificate that
     fix.tls_client_authority has signed."""
     custom_tags: tuple[CustomTag, ...] = ()
-    """Numbers of [custom tags](../connect/fix.md#custom-tags) that the client may send, and gets
-    back in the reports of its orders; ["*"] means all. They have no effect."""
+    """Numbers of [custom tags](fix-rules-of-engagement.md#custom-tags) that the client may send,
+    and gets back in the reports of its orders; ["*"] means all. They have no effect."""
     version: FixVersion = FixVersion.FIX_4_4
     """FIX version of messages that are stored before the client's first Logon. Each Logon chooses
     the version of its connection."""

@@ -91,7 +91,7 @@ SECTIONS = {
     "exchange_marketdata_": ("Market data", ""),
     "exchange_posttrade_": (
         "Post-trade process",
-        "The label `part` names the [consumer](../records/store.md) that a value belongs to.",
+        "The label `part` names the [consumer](../records/post-trade.md) that a value belongs to.",
     ),
     "exchange_": (
         "Orders and trades",
