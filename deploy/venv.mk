@@ -59,12 +59,17 @@ $(VENV)/.services: $(VENV)/.test
 $(VENV)/.stock-clients: $(VENV)/.test
 	@$(call INSTALL_LISTED,["optional-dependencies"]["stock-clients"]) && touch $@
 
-# pip takes many minutes to resolve lumibot's dependencies. Those of alpaca-trade-api conflict with them.
+# alpaca-trade-api and lumibot need libraries that conflict with ours, so each has its own environment. Those
+# of lumibot take 2 GB, have no build for Python 3.15, and would take pip many minutes to resolve.
 $(VENV)/.interop: $(SOURCES) | $(BIN)/python
 	$(BIN)/python -m pip install --quiet uv
 	EXCHANGE_COMPILED=$(COMPILED) $(BIN)/uv pip install --quiet --python $(BIN)/python $(if $(COMPILED),,--editable) '.[test,interop]'
 	$(PYTHON) -m venv --without-pip $(VENV)/alpaca-trade-api
 	$(BIN)/uv pip install --quiet --python $(VENV)/alpaca-trade-api/bin/python alpaca-trade-api==3.2.0
+	@if command -v micromamba >/dev/null; then \
+	  micromamba create --quiet --yes --prefix $(abspath $(VENV))/lumibot --override-channels --channel conda-forge python=3.14 && \
+	  $(BIN)/uv pip install --quiet --python $(VENV)/lumibot/bin/python 'lumibot>=4.6.30'; \
+	else echo "make: micromamba is missing, so lumibot will not run" >&2; fi
 	@if command -v npm >/dev/null; then \
 	  npm install --silent --prefix $(VENV)/npm $(JSPUREFIX) $(ALPACA_NPM) && \
 	  npm run --silent --prefix $(VENV)/npm/node_modules/jspurefix unzip-repo >/dev/null; \

@@ -6,7 +6,6 @@ import asyncio
 import json
 import subprocess
 import sys
-from importlib.util import find_spec
 from pathlib import Path
 
 import pytest
@@ -15,9 +14,13 @@ from support.web_lab import web_lab
 from replicated_exchange.harness.deadlines import scaled
 from replicated_exchange.harness.local import wait_for
 
+OWN_PYTHON = Path(sys.prefix, "lumibot", "bin", "python")
+
 pytestmark = [
     pytest.mark.interop,
-    pytest.mark.skipif(find_spec("lumibot") is None, reason="needs the package lumibot"),
+    pytest.mark.skipif(
+        not OWN_PYTHON.exists(), reason="lumibot is missing: make interop installs it"
+    ),
 ]
 
 STRATEGY = Path(__file__).with_name("lumibot_strategy.py")
@@ -37,7 +40,7 @@ def test_a_strategy_buys_lists_replaces_and_cancels(tmp_path: Path) -> None:
             await wait_for(is_quoted, "the book has both orders", 30)
             seen = tmp_path / "seen.json"
             command = [
-                sys.executable,
+                str(OWN_PYTHON),
                 str(STRATEGY),
                 lab.url(""),
                 ann.key_id,
