@@ -128,8 +128,8 @@ _HOLIDAYS: Final = Kind(
 
 @dataclass(frozen=True, slots=True)
 class ClearingSection:
-    """The [rules of settlement](../rules/clearing.md#settlement-runs) with which a new exchange
-    starts. On an existing exchange, `exchange clearing set --from-file` applies them."""
+    """The [rules of settlement](../rules/clearing.md#end-of-day-settlement-runs) with which a new
+    exchange starts. On an existing exchange, `exchange clearing set --from-file` applies them."""
 
     settled_cash: bool = False
     """Whether only settled cash can be withdrawn. `exchange init` turns it on."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 import inspect
 import textwrap
 from collections.abc import Iterator
-from enum import IntEnum
+from enum import IntEnum, IntFlag
 from typing import Final
 
 from replicated_exchange.matching.types import (
@@ -17,15 +17,15 @@ from replicated_exchange.matching.types import (
 )
 from replicated_exchange.oms.events import ORDER_FIELDS, codes
 from replicated_exchange.oms.events.table import EVENT_TYPES, Category, EventType
-from replicated_exchange.oms.terms import Terms
+from replicated_exchange.oms.terms import Instruction, Terms
 
 _WIDTH: Final = 100
 _INTRODUCTION: Final = """\
 # Event reference
 
 `exchange records events reference` generates this page. [Reading events](../connect/events.md)
-shows how to receive
-them, and [State machine](../internals/state-machine.md#order-of-events) gives their order.
+shows how to receive them, and [State machine](../internals/state-machine.md#order-of-events) gives
+their order.
 
 Every event has an `owner`: the session that it is for, or "" for none. In Python an event is a
 tuple that starts with its kind, the number in the heading. In JSON `type` is its name, and bytes
@@ -39,12 +39,13 @@ _CATEGORIES: Final = {
     "need them.",
     Category.SECRET: "Hashes of passwords and keys. No reader receives these events.",
 }
-_OF_ORDERS: Final[tuple[type[IntEnum], ...]] = (
+_OF_ORDERS: Final[tuple[type[IntEnum | IntFlag], ...]] = (
     Side,
     OrderType,
     TimeInForce,
     PegType,
     SelfTradeAction,
+    Instruction,
 )
 
 
@@ -57,7 +58,8 @@ def _paragraphs() -> Iterator[str]:
     yield _INTRODUCTION
     yield _wrapped(
         f"The *order fields* are {_names(ORDER_FIELDS[2:])}. They describe the order after the "
-        f"event. In JSON, `terms` has those of {_names(Terms._fields)} that are not 0."
+        f"event. In JSON, `terms` has those of {_names(Terms._fields)} that are not 0. "
+        "`instructions` is a sum of [Instruction](#instruction) flags."
     )
     for category, text in _CATEGORIES.items():
         yield f"## Category {category}"

@@ -1,5 +1,5 @@
 """The last names of a trading day, for the few minutes in which their requests may be repeated on
-the next one. See "Client order IDs" in docs/rules/orders.md."""
+the next one. See "Client order IDs" in docs/reference/partition-interfaces.md."""
 
 from __future__ import annotations
 
