@@ -7,6 +7,7 @@ nothing to cancel at the exit. The exit code is 1 after a rejection or without a
 """
 
 import argparse
+import os
 import queue
 import sys
 import uuid
@@ -87,4 +88,7 @@ def main() -> int:
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    exit_code = main()
+    # On Python 3.15, a C++ destructor of quickfix 1.16 aborts a process that exits normally.
+    sys.stdout.flush()
+    os._exit(exit_code)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import ctypes
 import time
 from collections.abc import Callable
 from importlib import import_module
@@ -68,6 +69,10 @@ def _quickfix() -> dict[str, Any]:
         quickfix: Any = import_module("quickfix")
     except ImportError:
         return {"name": "QuickFIX", "not_measured": "pip install quickfix (needs g++ and minutes)"}
+    # On Python 3.15, a C++ destructor of quickfix 1.16 aborts the process at its exit. This handler
+    # runs after Python has finished, and ends the process with its exit code before the destructor.
+    libc = ctypes.CDLL(None)
+    libc.on_exit(libc["_exit"], None)
 
     def write() -> bytes:
         message = quickfix.Message()

@@ -1,6 +1,7 @@
 """A user's test with a stock QuickFIX initiator and the fixture `exchange`. It uses nothing of this
 suite, so it also runs in any folder beside an installed wheel."""
 
+import ctypes
 import queue
 import sys
 
@@ -8,6 +9,11 @@ import pytest
 
 quickfix = pytest.importorskip("quickfix")
 pytestmark = pytest.mark.interop
+
+# On Python 3.15, a C++ destructor of quickfix 1.16 aborts the process at its exit. This handler
+# runs after Python has finished, and ends the process with its exit code before that destructor.
+LIBC = ctypes.CDLL(None)
+LIBC.on_exit(LIBC._exit, None)
 
 SETTINGS = """[DEFAULT]
 ConnectionType=initiator
