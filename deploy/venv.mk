@@ -14,6 +14,7 @@ SOURCES := pyproject.toml setup.py $(CORE_SOURCES) $(if $(COMPILED),$(shell find
 FIND_HEADERS := import os, sys, sysconfig; sys.exit(not os.path.exists(sysconfig.get_path("include") + "/Python.h"))
 JSPUREFIX := jspurefix@5.11.4
 ALPACA_NPM := alpaca-3@npm:@alpacahq/alpaca-trade-api@3.1.3 alpaca-5@npm:@alpacahq/alpaca-trade-api@5.0.0
+OTHER_BOOKS := 'litebook>=0.0.1' 'cython-orderbook>=0.1.2' 'lightmatchingengine>=2019.1' 'pyorderbook>=0.4.9'
 
 .PHONY: .project .dependencies .compiler
 
@@ -93,9 +94,12 @@ $(VENV)/.wheels: $(SOURCES) | $(BIN)/python
 	$(INSTALL) '.[wheels]'
 	@touch $(VENV)/.runtime $@
 
-$(VENV)/.peers: $(SOURCES) | $(BIN)/python
-	$(INSTALL) '.[peers]'
-	@touch $(VENV)/.runtime $@
+# The order books that are measured beside ours. The two fastest have no build after Python 3.13.
+$(VENV)/.peers: $(VENV)/.runtime
+	@if command -v micromamba >/dev/null; then \
+	  micromamba create --quiet --yes --prefix $(abspath $(VENV))/books --override-channels --channel conda-forge python=3.13 pip && \
+	  $(VENV)/books/bin/python -m pip install --quiet $(OTHER_BOOKS) && touch $@; \
+	else echo "make: micromamba is missing, so no other order book will be measured" >&2; fi
 
 .compiler:
 	@command -v cc >/dev/null && $(PYTHON) -c '$(FIND_HEADERS)' || { \

@@ -6,14 +6,16 @@ measured as a node uses it: the whole state machine, from packed commands to pac
 
 from __future__ import annotations
 
+import json
 import random
+import subprocess
+import sys
 import time
-from collections.abc import Callable, Sequence
-from decimal import Decimal
-from importlib import import_module
-from importlib.metadata import version
-from typing import Any, Final, NamedTuple, Protocol
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Any, Final
 
+from bench.peers.other_books import SYMBOL, Operation, timed
 from replicated_exchange import native
 from replicated_exchange.cluster.codec import pack_commands
 from replicated_exchange.matching.order_book import MatchNumbers, OrderBook
@@ -25,29 +27,10 @@ from replicated_exchange.oms.state_machine import ExchangeStateMachine
 
 OPERATIONS: Final = 60_000
 SEED: Final = 5
+PYTHON_OF_OTHERS: Final = Path(sys.prefix, "books/bin/python")
 _OPEN_ORDERS: Final = 10_000
 _TICKS: Final = 200
-_SYMBOL: Final = "AAPL"
-
-
-class Operation(NamedTuple):
-    """A new order, or with a `side` of 0 the cancel of the one that had this number. `price` is in
-    cents."""
-
-    number: int
-    side: int
-    price: int
-    quantity: int
-
-
-class Book(Protocol):
-    """The part of an order book that is measured."""
-
-    def enter(self, operation: Operation) -> int:
-        """Match a limit order and let the rest of it rest; returns the shares that traded."""
-
-    def cancel(self, number: int) -> None:
-        """Take out an order that rests."""
+_ROOT: Final = Path(__file__).resolve().parents[2]
 
 
 class _Ours:
@@ -67,88 +50,6 @@ class _Ours:
 
     def is_open(self, number: int) -> bool:
         return self._orders[number].is_resting
-
-
-class _LightMatchingEngine:
-    def __init__(self) -> None:
-        self._engine: Any = import_module(
-            "lightmatchingengine.lightmatchingengine"
-        ).LightMatchingEngine()
-        self._orders: dict[int, int] = {}
-
-    def enter(self, operation: Operation) -> int:
-        number, side, price, quantity = operation
-        order, trades = self._engine.add_order(_SYMBOL, price, quantity, side)
-        self._orders[number] = order.order_id
-        return sum(trade.trade_qty for trade in trades if trade.order_id == order.order_id)
-
-    def cancel(self, number: int) -> None:
-        self._engine.cancel_order(self._orders[number], _SYMBOL)
-
-
-class _PyOrderBook:
-    def __init__(self) -> None:
-        self._module: Any = import_module("pyorderbook")
-        self._sides = {1: self._module.Side.BID, 2: self._module.Side.ASK}
-        self._book: Any = self._module.Book()
-        self._orders: dict[int, Any] = {}
-
-    def enter(self, operation: Operation) -> int:
-        number, side, price, quantity = operation
-        order = self._module.Order(self._sides[side], _SYMBOL, price, quantity)
-        self._orders[number] = order
-        self._book.match(order)
-        return int(quantity - order.quantity)
-
-    def cancel(self, number: int) -> None:
-        self._book.cancel(self._orders[number])
-
-
-class _Litebook:
-    def __init__(self) -> None:
-        module: Any = import_module("litebook")
-        self._sides = {1: module.OrderType.Buy, 2: module.OrderType.Sell}
-        self._book = module.OrderBook(tick_size=1.0)
-        self._orders: dict[int, Any] = {}
-
-    def enter(self, operation: Operation) -> int:
-        number, side, price, quantity = operation
-        order = self._book.create_order(self._sides[side], price, quantity)
-        self._orders[number] = order.id
-        return round(sum(fill.quantity for fill in self._book.add(order)))
-
-    def cancel(self, number: int) -> None:
-        self._book.cancel(self._orders[number])
-
-
-class _CythonOrderBook:
-    def __init__(self) -> None:
-        self._module: Any = import_module("cython_orderbook")
-        self._sides = {1: self._module.OrderSide.BID, 2: self._module.OrderSide.ASK}
-        self._book = self._module.OrderBook()
-        self._orders: dict[int, Any] = {}
-
-    def enter(self, operation: Operation) -> int:
-        number, side, price, quantity = operation
-        order = self._module.Order(
-            side=self._sides[side], price=Decimal(price), original_quantity=quantity
-        )
-        self._book.add_limit_order(order)
-        self._orders[number] = order.order_id
-        return int(quantity - order.remaining_quantity)
-
-    def cancel(self, number: int) -> None:
-        self._book.cancel_order(self._orders[number])
-
-
-BOOKS: Final[Sequence[tuple[str, str, Callable[[], Book]]]] = (
-    ("this exchange: OrderBook in Python", "", _Ours),
-    ("litebook (Rust)", "litebook", _Litebook),
-    ("cython-orderbook", "cython-orderbook", _CythonOrderBook),
-    ("lightmatchingengine", "lightmatchingengine", _LightMatchingEngine),
-    ("pyorderbook", "pyorderbook", _PyOrderBook),
-)
-"""Name, distribution on PyPI, maker."""
 
 
 def make_operations(count: int = OPERATIONS, seed: int = SEED) -> list[Operation]:
@@ -179,34 +80,32 @@ def make_operations(count: int = OPERATIONS, seed: int = SEED) -> list[Operation
     return operations
 
 
-def measure_books(operations: Sequence[Operation]) -> list[dict[str, Any]]:
+def measure_books(
+    operations: Sequence[Operation], python: Path = PYTHON_OF_OTHERS
+) -> list[dict[str, Any]]:
     """[{"name", "version", "messages_per_s", "shares_traded"}], or {"name", "not_measured": why}.
     CPU time. Every book must trade the same: a book that does not is told so in `problem`."""
     figures = [_measure_core(operations, count) for count in (100, 1) if native.IS_COMPILED]
-    for name, distribution, make in BOOKS:
-        try:
-            book = make()
-        except ImportError:
-            figures.append({"name": name, "not_measured": f"pip install {distribution}"})
-            continue
-        begun_s = time.process_time()
-        traded = run(book, operations)
-        took_s = time.process_time() - begun_s
-        found = {
-            "name": name,
-            "version": version(distribution) if distribution else "",
-            "messages_per_s": round(len(operations) / took_s),
-            "shares_traded": traded,
-        }
-        if figures and traded != figures[0]["shares_traded"]:
-            found["problem"] = f"traded {traded} shares, ours {figures[0]['shares_traded']}"
-        figures.append(found)
+    ours = {"name": "this exchange: OrderBook in Python", "version": ""}
+    figures += [ours | timed(_Ours(), operations), *_measure_others(operations, python)]
+    expected = figures[0]["shares_traded"]
+    for found in figures:
+        if (traded := found.get("shares_traded", expected)) != expected:
+            found["problem"] = f"traded {traded} shares, ours {expected}"
     return figures
+
+
+def _measure_others(operations: Sequence[Operation], python: Path) -> list[dict[str, Any]]:
+    if not python.exists():
+        return [{"name": "books from PyPI", "not_measured": "make bench-peers, with micromamba"}]
+    line = [str(python), "-m", "bench.peers.other_books"]
+    answer = subprocess.check_output(line, input=json.dumps(operations), cwd=_ROOT, text=True)
+    return list(json.loads(answer))
 
 
 def _measure_core(operations: Sequence[Operation], per_call: int) -> dict[str, Any]:
     machine = ExchangeStateMachine()
-    instrument = (_SYMBOL, 1, 100, 1, 100_0000, 9_000, 1_000_000)
+    instrument = (SYMBOL, 1, 100, 1, 100_0000, 9_000, 1_000_000)
     reference_data = (instrument,), (("A", "FIRM", 1_000_000, 2**62),), (("S", "A"),)
     machine.apply((CommandKind.LOAD_REFERENCE_DATA, *reference_data), 1)
     machine.apply((CommandKind.SET_TRADING_STATE, "", TradingState.TRADING, ""), 1)
@@ -222,7 +121,7 @@ def _measure_core(operations: Sequence[Operation], per_call: int) -> dict[str, A
         "name": f"this exchange: compiled core, {per_call} at a time",
         "version": "",
         "messages_per_s": round(len(operations) / took_s),
-        "shares_traded": machine.state.listings[_SYMBOL].day.volume,
+        "shares_traded": machine.state.listings[SYMBOL].day.volume,
     }
 
 
@@ -231,15 +130,4 @@ def _command_of(operation: Operation) -> Command:
     if not side:
         return CommandKind.REDUCE_NUMBERED_ORDER, "S", 0, number, 0
     terms = side, OrderType.LIMIT, TimeInForce.DAY, quantity, price * 100
-    return CommandKind.ENTER_NUMBERED_ORDER, "S", 0, number, _SYMBOL, *terms, 0, 0, "", b""
-
-
-def run(book: Book, operations: Sequence[Operation]) -> int:
-    """All operations; returns the shares that traded."""
-    traded = 0
-    for operation in operations:
-        if operation.side:
-            traded += book.enter(operation)
-        else:
-            book.cancel(operation.number)
-    return traded
+    return CommandKind.ENTER_NUMBERED_ORDER, "S", 0, number, SYMBOL, *terms, 0, 0, "", b""

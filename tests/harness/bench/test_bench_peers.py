@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import sys
 from pathlib import Path
 
 import pytest
@@ -112,6 +113,14 @@ def test_every_book_that_is_installed_trades_the_same() -> None:
     for found in figures:
         assert "problem" not in found
         assert ("not_measured" in found) != ("messages_per_s" in found)
+
+
+def test_books_that_are_missing_say_how_to_install_them(tmp_path) -> None:
+    operations = make_operations(3_000)
+    *_, without_python = measure_books(operations, tmp_path / "python")
+    assert "make bench-peers" in without_python["not_measured"]
+    without_books = {each["name"]: each for each in measure_books(operations, Path(sys.executable))}
+    assert without_books["litebook (Rust)"]["not_measured"] == "pip install litebook"
 
 
 def test_codecs_that_are_installed_read_the_same(monkeypatch: pytest.MonkeyPatch) -> None:
