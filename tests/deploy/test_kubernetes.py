@@ -322,7 +322,8 @@ def test_the_pod_monitor_gives_each_process_its_labels(venue: Venue) -> None:
 @long_only
 async def test_an_upgrade_adds_a_member_and_restarts_only_changed_pods(venue: Venue) -> None:
     secrets, before = venue.secrets(), dict(venue.kubelet.pods)
-    session = re.search(r'comp_id = "CLIENT9"\n[^\[]*', text := venue.file.read_text())[0]
+    text = venue.file.read_text()
+    session = re.search(r'comp_id = "CLIENT9"\n(?:[^\[\n].*\n)*', text)[0]
     venue.file.write_text(f"{text}\n[[fix_sessions]]\n{session.replace('CLIENT9', 'NEW')}")
     venue.passwords["NEW"] = venue.passwords["CLIENT9"]
     venue.upgrade("node.resources.limits.memory=4Gi")
