@@ -16,9 +16,9 @@ from replicated_exchange.harness.whole.slips.room import Room
 _TRADING_S: Final = 2.0
 
 
-async def _restore(room: Room, chance: Random, backup: Path) -> None:
+async def _restore(room: Room, chance: Random, backup: Path, *, on_new_disks: bool) -> None:
     """Perhaps interrupted first, and perhaps typed once too often."""
-    site, line = room.active, f"restore {backup} --yes"
+    site, line = room.active, f"restore {backup} --yes" + " --take-over" * on_new_disks
     if room.archive and chance.random() < 0.5:
         line += f" --archive {room.archive} --time latest"
     if chance.random() < 0.4:
@@ -58,7 +58,7 @@ async def lose_all_disks(room: Room, chance: Random) -> None:
     await room.destroy(site)
     if room.archive:
         await _start_too_early(room)
-    await _restore(room, chance, backup)
+    await _restore(room, chance, backup, on_new_disks=True)
 
 
 async def _start_too_early(room: Room) -> None:
@@ -76,7 +76,7 @@ async def empty_the_disks_of_all_nodes(room: Room, chance: Random) -> None:
     await room.destroy(site, *site.node_names)
     for _ in range(2):  # the second time, only the store remains
         await _start_too_early(room)
-    await _restore(room, chance, backup)
+    await _restore(room, chance, backup, on_new_disks=False)
 
 
 async def restore_twice(room: Room, chance: Random) -> None:
@@ -143,7 +143,7 @@ async def interrupt_a_backup(room: Room, chance: Random) -> None:
     if not backup.exists() or (await room.type(site, f"verify {backup}")).returncode:
         backup = await room.back_up()
     await room.destroy(site)
-    await _restore(room, chance, backup)
+    await _restore(room, chance, backup, on_new_disks=True)
 
 
 STORIES: Final = (
