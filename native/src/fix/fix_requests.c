@@ -77,10 +77,10 @@ static Verdict judge(Rule rule, Text text, uint64_t *number)
     switch (rule.kind) {
     case CONSTANT: return IS_CONSTANT;
     case SYMBOL_OR_NONE:
+    case SECURITY_ID: /* instruments.NO_SYMBOL names no instrument, whichever field has it */
         if (texts_equal(text, (Text){(const uint8_t *)"[N/A]", strlen("[N/A]")}))
-            return IS_CONSTANT;
+            return rule.kind == SYMBOL_OR_NONE ? IS_CONSTANT : FOR_PYTHON;
         [[fallthrough]];
-    case SECURITY_ID:
     case TEXT: return rule.longest && text.size > rule.longest ? FOR_PYTHON : IS_VARIABLE;
     case DIGITS: return parse_digits(text, NUMBER_DIGITS, number) ? IS_VARIABLE : FOR_PYTHON;
     case DECIMAL: return is_decimal(text) ? IS_VARIABLE : FOR_PYTHON;

@@ -58,9 +58,10 @@ def test_wrong_messages_limits_outages_and_crashes_have_the_same_effects(tmp_pat
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("seed", range(2))
-def test_the_core_takes_no_request_that_python_reads_differently(seed):
-    counted = translate_mutated_requests(seed, 5_000)
+@pytest.mark.parametrize(("seed", "count"), [(0, 5_000), (1, 5_000), (3, 15_000)])
+def test_the_core_takes_no_request_that_python_reads_differently(seed, count):
+    """Seed 3 has "[N/A]" as a SecurityID(48)."""
+    counted = translate_mutated_requests(seed, count)
     assert 0.2 < counted["compiled_in"] / counted["messages_in"] < 0.6
 
 
