@@ -79,7 +79,10 @@ def short_name(path: Path) -> Iterator[str]:
 
 
 def bind_privately(listening: socket.socket, path: Path) -> None:
-    """Bind a Unix socket to a file that only this user can open. Raises OSError."""
+    """Bind a Unix socket to a file that only this user can open. Raises OSError.
+
+    Serve it with `cleanup_socket=False`. Otherwise asyncio looks up the short name, which may lead
+    to a file of another thread by then."""
     path.unlink(missing_ok=True)  # left by a killed process
     with short_name(path) as name:
         listening.bind(name)
@@ -123,7 +126,9 @@ class Control:
         listening = socket.socket(socket.AF_UNIX)
         bind_privately(listening, self._path)
         loop = asyncio.get_running_loop()
-        self._server = await loop.create_unix_server(runner.server, sock=listening)
+        self._server = await loop.create_unix_server(
+            runner.server, sock=listening, cleanup_socket=False
+        )
 
     async def close(self) -> None:
         """Stop listening, and remove the socket. Can be called twice."""

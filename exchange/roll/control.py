@@ -73,7 +73,7 @@ async def serving(
     path = _path(data_dir)
     with socket.socket(socket.AF_UNIX) as listening:
         bind_privately(listening, path)
-        server = await asyncio.start_unix_server(serve, sock=listening)
+        server = await asyncio.start_unix_server(serve, sock=listening, cleanup_socket=False)
         try:
             yield
         finally:
