@@ -453,13 +453,14 @@ def keys_of(section: type[Any]) -> dict[str, Key]:
     if section in _DECLARED:  # there may be thousands of one section
         return _DECLARED[section]
     hints = get_type_hints(section, include_extras=True)
-    found = _DECLARED[section] = {}
+    found: dict[str, Key] = {}
     for item in dataclasses.fields(section):
         hint = hints[item.name]
         annotations = getattr(hint, "__metadata__", ())
         kind = _kind(hint.__origin__ if annotations else hint, annotations, item.default)
         if kind is not None and NO_KEY not in annotations:
             found[item.name] = Key(kind, item.default, SECRET in annotations)
+    _DECLARED[section] = found  # only now, because another thread may look
     return found
 
 
