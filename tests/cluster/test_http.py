@@ -172,9 +172,13 @@ def test_a_client_that_does_not_read_holds_up_no_node_that_ends():
 
     async def run() -> None:
         async with served(Talkative()) as (address, http):
-            reader, writer = await asyncio.open_connection(*address, limit=1_000)
-            writer.write(b"GET /status HTTP/1.1\r\nHost: a\r\n\r\n" * 100)
-            assert await reader.read(10) == b"HTTP/1.1 2"
+            async with asyncio.timeout(scaled(30)):
+                while True:  # a node that waits a second for a core counts as hanging: 503
+                    reader, writer = await asyncio.open_connection(*address, limit=1_000)
+                    writer.write(b"GET /status HTTP/1.1\r\nHost: a\r\n\r\n" * 100)
+                    if await reader.read(10) == b"HTTP/1.1 2":
+                        break
+                    writer.close()
             begun_s = time.monotonic()
             http.close()
             assert time.monotonic() - begun_s < 5
